@@ -1,8 +1,8 @@
-"""Faults of stored data: flipped bits, truncated or lost files, on one member at a time, which heals itself.
+"""Faults of stored data: flipped bits, truncated, lost or outdated files, on one member at a time, which heals itself.
 
 Healing needs a majority of members with intact data. The next member is therefore damaged only when the last one votes
-again and has verified all its files. The log of a killed member gets single flipped bits and is never truncated at its
-end: that would look like an incomplete write, and no server could detect the loss.
+again and has verified all its files. The end of a log is lost only after all other members have its entries: else the
+member could elect a leader without them before anybody notices the loss.
 """
 
 from __future__ import annotations
@@ -10,15 +10,16 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+import shutil
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 import grpc
 
-from harness.chaos.cluster import Battlefield, Member
+from harness.chaos.cluster import Battlefield, Member, until_ready
 from harness.chaos.faults import NotNow, anyone_free, fault
 from quorate.proto import rpc_pb2
 
@@ -28,6 +29,8 @@ READ_OVER_S: Final = 3.0  # a started node verifies the database in the backgrou
 POLL_S: Final = 0.3
 LOG_HEADER_BYTES: Final = 4096
 BITS_MAX: Final = 20
+OTHERS_S: Final = 10.0  # for a write at each other member; other faults may prevent it
+COPY_BYTES: Final = 64 << 20  # free space that is enough for an old copy of the files
 
 
 def turn_bits_of_log(member: Path, dice: random.Random) -> str:
@@ -122,6 +125,49 @@ async def damage_running(damage: Damage, field: Battlefield, dice: random.Random
             await _until_healed(field, node)
 
 
+async def go_back(folders: tuple[str, ...], field: Battlefield, dice: random.Random, seconds: float) -> None:
+    """Copy folders of a member, let it acknowledge further writes, and put the old copy back."""
+    node = _victim(field, dice)
+    member, past = node.data_dir / "member", field.directory / "past"
+    async with field.renewal:
+        with _excused(node):
+            async with _switched_off(node):
+                await asyncio.to_thread(replace_folders, member, past, folders)
+            await until_ready(field, node)
+            await asyncio.sleep(seconds)
+            async with _switched_off(node):
+                others = [until_ready(field, other, OTHERS_S) for other in field.nodes if other is not node]
+                if not all(await asyncio.gather(*others)) or node.troubles or node.free_bytes() < COPY_BYTES:
+                    raise NotNow
+                await asyncio.to_thread(replace_folders, past, member, folders)
+                if node.disk is not None:
+                    await asyncio.to_thread(node.disk.sync)
+                field.note(f"damage to {node.name}: an earlier state of {' and '.join(folders)}")
+            await _until_healed(field, node)
+
+
+def replace_folders(source: Path, target: Path, folders: tuple[str, ...]) -> None:
+    """Give these folders of `target` exactly the content that they have in `source`."""
+    if not all((source / folder).is_dir() for folder in folders):
+        raise NotNow
+    for folder in folders:
+        shutil.rmtree(target / folder, ignore_errors=True)
+        shutil.copytree(source / folder, target / folder)
+
+
+@asynccontextmanager
+async def _switched_off(node: Member) -> AsyncIterator[None]:
+    async with node.busy:
+        await asyncio.to_thread(node.kill)
+        try:
+            yield
+        finally:
+            node.start()
+
+
+fault("the log goes back in time", _three)(partial(go_back, ("wal",)))
+fault("the database goes back in time", _three)(partial(go_back, ("snap",)))
+fault("the machine goes back in time", _three)(partial(go_back, ("wal", "snap")))
 for _name, _damage in DAMAGES.items():
     fault(_name, _three)(partial(damage_stopped, _damage))
 fault("bits of the log turn under a running member", _three)(partial(damage_running, turn_bits_of_log))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import pickle
+import sqlite3
 import time
 from collections import Counter
 from collections.abc import Iterable
@@ -131,6 +132,7 @@ class Record:
         return {
             "at": datetime.now(UTC).isoformat(timespec="seconds"),
             "commit": servers.quorate().version,
+            "sqlite": sqlite3.sqlite_version,
             "seed": self.seed,
             "nodes": self.size,
             "seconds": round(self.lasted, 1),

@@ -80,3 +80,12 @@ def test_damage_to_the_database_does_not_change_the_log(member: Path, damage: of
 def test_a_new_member_has_nothing_to_damage(tmp_path: Path, name: str) -> None:
     with pytest.raises(NotNow):
         of_damage.DAMAGES[name](tmp_path, random.Random(1))
+
+
+def test_an_earlier_log_replaces_all_later_segments_and_leaves_the_database(member, tmp_path_factory):
+    before, past = contents(member), tmp_path_factory.mktemp("past")
+    of_damage.replace_folders(member, past, ("wal",))
+    for name in ("wal/2-2.wal", "wal/3-3.wal", "snap/db"):
+        (member / name).write_bytes(b"later")
+    of_damage.replace_folders(past, member, ("wal",))
+    assert before | {"snap/db": b"later"} == contents(member)
