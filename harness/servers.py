@@ -4,6 +4,7 @@ import importlib.util
 import json
 import os
 import shutil
+import sqlite3
 import ssl
 import subprocess
 import sys
@@ -386,7 +387,7 @@ def machine() -> str:
     kernel = os.uname()
     return (
         f"{os.cpu_count()} cores of {model}, {memory:.0f} GiB, {kernel.sysname} {kernel.release}, "
-        f"Python {sys.version.split()[0]}"
+        f"Python {sys.version.split()[0]}, SQLite {sqlite3.sqlite_version}"
     )
 
 

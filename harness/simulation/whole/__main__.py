@@ -6,8 +6,11 @@ import argparse
 import logging
 import signal
 import sys
+from collections.abc import Iterator
+from itertools import count, islice
 from pathlib import Path
 
+from harness.simulation.whole.faults import ATTACKS
 from harness.simulation.whole.many import lines_of, many, sum_up
 from harness.simulation.whole.plan import draw
 from harness.simulation.whole.run import Outcome, run
@@ -20,6 +23,14 @@ def main() -> int:
     parser.add_argument("--seed", type=int, help="run this one, twice, and shrink it if it fails")
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--seeds", type=int, default=300)
+    parser.add_argument(
+        "--with-fault",
+        action="append",
+        default=[],
+        choices=sorted(ATTACKS),
+        metavar="KIND",
+        help="only seeds with it; repeatable",
+    )
     parser.add_argument("--seconds", type=float, default=float("inf"), help="begin no further seed after so long")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     parser.add_argument("--figures", type=Path, help="a line for each seed; those that have one are not run again")
@@ -31,8 +42,13 @@ def main() -> int:
         return sum_up(lines_of(arguments.sum))
     if arguments.seed is not None:
         return one(arguments.seed)
-    seeds = range(arguments.first, arguments.first + arguments.seeds)
+    seeds = islice(seeds_with(set(arguments.with_fault), arguments.first), arguments.seeds)
     return many(seeds, arguments.jobs, arguments.seconds, arguments.figures)
+
+
+def seeds_with(kinds: set[str], first: int) -> Iterator[int]:
+    """The seeds from `first` on whose plans have a fault of each of these kinds."""
+    return (seed for seed in count(first) if kinds <= {fault.kind for fault in draw(seed).faults})
 
 
 def one(seed: int) -> int:

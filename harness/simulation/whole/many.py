@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import logging
+import sqlite3
 import subprocess
 import time
 from collections import Counter
+from collections.abc import Iterable
 from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
 from itertools import islice
 from multiprocessing import get_context
@@ -22,11 +24,11 @@ SUMMED = ("events", "checks", "simulated_us", "operations", "answered", "told", 
 REPLAY = "make sim SEED={seed}"
 
 
-def many(seeds: range, jobs: int, seconds: float, figures: Path | None) -> int:
+def many(seeds: Iterable[int], jobs: int, seconds: float, figures: Path | None) -> int:
     """Run each seed once and print the totals."""
     lines = lines_of(figures) if figures is not None and figures.exists() else []
     done = {line["seed"] for line in lines}
-    left = iter([seed for seed in seeds if seed not in done])
+    left = (seed for seed in seeds if seed not in done)
     started = time.monotonic()
     commit = subprocess.run(["git", "rev-parse", "--short", "HEAD"], capture_output=True, text=True).stdout.strip()
     with ProcessPoolExecutor(jobs, max_tasks_per_child=200, mp_context=get_context("spawn")) as pool:
@@ -57,6 +59,7 @@ def measured(seed: int) -> Line:
     outcome = run(plan)
     return {
         "seed": seed,
+        "sqlite": sqlite3.sqlite_version,
         "life": plan.is_life,
         "nodes": plan.nodes,
         "cpu_s": round(time.process_time() - began, 3),
@@ -78,6 +81,7 @@ def sum_up(lines: list[Line]) -> int:
         faults.update(line["faults"])
     total = {name: sum(line.get(name, 0) for line in lines) for name in (*SUMMED, "cpu_s", "life")}
     failed = [line["seed"] for line in lines if line["violation"]]
+    versions = sorted({line.get("sqlite", "unknown") for line in lines})
     numbers = [line["seed"] for line in lines]
     print(
         f"{len(lines)} seeds ({min(numbers, default=0)} to {max(numbers, default=0)}), {total['life']} of them long "
@@ -85,7 +89,7 @@ def sum_up(lines: list[Line]) -> int:
         f"{total['events']} events, {total['checks']} checks, {sum(faults.values())} faults of {len(faults)} kinds, "
         f"{total['operations']} operations judged, {total['told']} events told to watchers, "
         f"{total['visits']} calls judged by rights, {total['served']} rounds of service; {total['cpu_s']:.0f} s of "
-        f"processor time, {total['events'] / max(total['cpu_s'], 1e-9):.0f} events/s"
+        f"processor time, {total['events'] / max(total['cpu_s'], 1e-9):.0f} events/s; SQLite {', '.join(versions)}"
     )
     for kind, number in sorted(faults.items()):
         print(f"  {number:6d}  {kind}")

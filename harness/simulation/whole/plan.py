@@ -27,6 +27,8 @@ LIVES = 0.7  # share of seeds that simulate a long life
 OF_SQLITE = ("failing database",)  # drawn separately, because each call of SQLite costs more time with them
 FORGETFUL = 0.3  # share of seeds with disks that return to an earlier state
 UPGRADED = 0.15  # share of seeds that begin with version 0.1.0
+SICKLY = 0.2  # share of seeds with long faults of one member, during which the others have to serve
+SICKNESSES = ("stop the leader's storage", "full database", "full log disk")
 PEOPLED = 0.3
 SPARSE = 0.1
 FAILING = 0.2
@@ -170,7 +172,18 @@ def draw_surroundings(plan: Plan) -> Plan:
         duration = (SECOND // 5, 2 * SECOND) if not plan.is_life else (2 * SECOND, 30 * SECOND)
         more = [Fault(at, rng.choice(OF_SQLITE), rng.choice(duration), rng.getrandbits(32)) for at in times]
         plan = plan.without(faults=tuple(sorted((*plan.faults, *more))))
-    return with_versions(with_losses(plan))
+    return with_versions(with_losses(with_sicknesses(plan)))
+
+
+def with_sicknesses(plan: Plan) -> Plan:
+    """Add each of the sicknesses to some plans, long enough for the rule of service to apply."""
+    rng = random.Random(f"sicknesses {plan.seed}")
+    if rng.random() >= SICKLY:
+        return plan
+    more = [
+        Fault(rng.randrange(SECOND, plan.length), kind, plan.length // 5, rng.getrandbits(32)) for kind in SICKNESSES
+    ]
+    return plan.without(faults=tuple(sorted((*plan.faults, *more))))
 
 
 def with_versions(plan: Plan, share: float = UPGRADED) -> Plan:
