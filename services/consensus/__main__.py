@@ -7,7 +7,6 @@ import contextlib
 import os
 import random
 import ssl
-import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -35,6 +34,7 @@ from quorate.node.config import Config
 from quorate.node.lifecycle import OperatorError, StartAgain
 from quorate.node.places import CALLS_SOCKET
 from quorate.node.tls import TlsFiles
+from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 
@@ -68,7 +68,7 @@ async def main(config: Config) -> None:
     bootstrap.prepare_directory(snapshots_path)
     config.run_path.mkdir(mode=0o700, parents=True, exist_ok=True)
     endpoint = Endpoint(config.run_path, Address(Part.CONSENSUS))
-    driver = make_driver(config, start, endpoint, random.Random(start.meta.member_id ^ time.time_ns()))  # noqa: S311 - no secret
+    driver = make_driver(config, start, endpoint, random.Random(start.meta.member_id ^ system.clock.time_ns()))  # noqa: S311 - no secret
     settings = peer_settings(config, start, files, server_context, client_context)
     snapshots = Snapshots(loop, driver, settings, snapshots_path)
     removed = asyncio.Event()

@@ -7,7 +7,6 @@ until the call times out.
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -26,7 +25,7 @@ from quorate.consensus.raft.messages import NOBODY, ConfChange, ConfChangeKind, 
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire import errors, levels
+from quorate.wire import errors, levels, system
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import CLUSTER_CALL, CLUSTER_REPLY, ClusterOp, Kind
 from quorate.wire.sockets import Channel
@@ -184,7 +183,7 @@ class Calls:
             answer(rpc.MemberListResponse(header=self.header(), members=self._members()))
 
         if request.linearizable:
-            self._driver.reads.when_current(reply, time.monotonic())
+            self._driver.reads.when_current(reply, system.clock.monotonic())
             self._driver.schedule()
         else:
             reply()
@@ -299,7 +298,7 @@ class Calls:
             if core.leader_id == NOBODY:
                 return False
             self._number += 1
-            deadline = time.monotonic() + driver.times.request_s
+            deadline = system.clock.monotonic() + driver.times.request_s
             self._passed_on[self._number] = (answer, deadline)
             driver.network.send(Call(driver.member_id, core.leader_id, core.term, self._number, op, body))
             driver.schedule()
@@ -310,7 +309,7 @@ class Calls:
 
     def _add(self, request: rpc.MemberAddRequest, answer: Answer) -> None:
         urls = checked_urls(request.peerURLs)
-        number = member_id(urls, "", int(time.time()))
+        number = member_id(urls, "", int(system.clock.time()))
 
         def check(now: Membership) -> None:
             check_add(now, urls, request.isLearner, self._rules, self.active_members())
@@ -451,7 +450,7 @@ class Calls:
     def active_members(self) -> set[int]:
         """Members that have been connected for at least ACTIVE_S, and this one."""
         driver = self._driver
-        limit = time.monotonic() - ACTIVE_S
+        limit = system.clock.monotonic() - ACTIVE_S
         active = {driver.member_id}
         for number in driver.membership.members:
             since = driver.network.active_since(number)
@@ -465,7 +464,7 @@ class Calls:
         if len(self._waiting) >= WAITING_MAX:
             answer(errors.TOO_MANY_REQUESTS)
             return
-        self._waiting.append(Condition(check, answer, time.monotonic() + timeout_s, late))
+        self._waiting.append(Condition(check, answer, system.clock.monotonic() + timeout_s, late))
         self._driver.schedule()
 
     def check_waiting(self, now: float) -> None:

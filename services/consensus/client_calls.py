@@ -15,6 +15,8 @@ import threading
 from pathlib import Path
 from typing import Final
 
+from quorate.wire import system
+
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\n"  # the first bytes of HTTP/2; no HTTP/1.1 request begins like this
 CONNECTIONS_MAX: Final = 32  # each connection occupies a thread
 SILENCE_S_MAX: Final = 60.0
@@ -34,7 +36,7 @@ class ClientCalls:
         if not self._free.acquire(blocking=False):
             connection.close()
             return
-        threading.Thread(target=self._serve, args=(connection,), name="client", daemon=True).start()
+        system.threads.Thread(target=self._serve, args=(connection,), name="client", daemon=True).start()
 
     def _serve(self, connection: socket.socket) -> None:
         try:

@@ -12,7 +12,6 @@ import contextlib
 import errno
 import socket
 import ssl
-import time
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from struct import Struct
@@ -24,6 +23,7 @@ from quorate.consensus.handshake import HEAD_BYTES_MAX, BadRequest, Hello, pack_
 from quorate.node import listening
 from quorate.node.lifecycle import OperatorError
 from quorate.node.tls_failures import CLOSED, explain
+from quorate.wire import system
 
 if TYPE_CHECKING:
     from http.client import HTTPConnection
@@ -86,7 +86,7 @@ def read_head(connection: socket.socket, deadline: float) -> bytes:
     """Read an HTTP head, including its empty line. Reads byte by byte, because frames may follow directly."""
     head = bytearray()
     while not head.endswith(b"\r\n\r\n"):
-        left = deadline - time.monotonic()
+        left = deadline - system.clock.monotonic()
         if left <= 0:
             raise TimeoutError("no whole request in time")
         connection.settimeout(left)
@@ -107,7 +107,7 @@ def read_body(connection: socket.socket, length: str, deadline: float) -> bytes:
         raise BadRequest("a body that is too large")
     body = b""
     while len(body) < int(length):
-        connection.settimeout(max(deadline - time.monotonic(), 0.001))
+        connection.settimeout(max(deadline - system.clock.monotonic(), 0.001))
         data = connection.recv(int(length) - len(body))
         if not data:
             raise BadRequest(CLOSED)
@@ -124,7 +124,7 @@ def dial(
     Raises OSError, ValueError, BadRequest, Refused or PeerRefused.
     """
     parts = urlsplit(url)
-    deadline = time.monotonic() + timeout_s
+    deadline = system.clock.monotonic() + timeout_s
     connection: socket.socket
     if parts.scheme in ("unix", "unixs"):
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -153,7 +153,7 @@ def _reason_of(connection: socket.socket, deadline: float) -> str:
     """The first line of a refusal; empty if it does not arrive in time."""
     body = bytearray()
     with contextlib.suppress(OSError):
-        while b"\n" not in body and len(body) < REASON_BYTES_MAX and (left := deadline - time.monotonic()) > 0:
+        while b"\n" not in body and len(body) < REASON_BYTES_MAX and (left := deadline - system.clock.monotonic()) > 0:
             connection.settimeout(left)
             data = connection.recv(REASON_BYTES_MAX)
             if not data:
@@ -184,10 +184,10 @@ def _let_read(connection: socket.socket) -> None:
     """Close the sending side and wait until the client closes too. If the socket were closed while the client still
     sends, the kernel would discard the alert.
     """
-    deadline = time.monotonic() + LINGER_S
+    deadline = system.clock.monotonic() + LINGER_S
     with contextlib.suppress(OSError):
         socket.socket.shutdown(connection, socket.SHUT_WR)
-        while (left := deadline - time.monotonic()) > 0:
+        while (left := deadline - system.clock.monotonic()) > 0:
             connection.settimeout(left)
             if not socket.socket.recv(connection, 4096):
                 return

@@ -11,7 +11,6 @@ The loop never decodes a command. Its work grows with chunks and entries, not wi
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -38,7 +37,7 @@ from quorate.consensus.room import Room
 from quorate.consensus.storage_stream import StorageStream
 from quorate.consensus.wal import ENTRY_BYTES, Wal
 from quorate.node.lifecycle import OperatorError
-from quorate.wire import errors, levels
+from quorate.wire import errors, levels, system
 from quorate.wire.messages import APPLIED, IMAGE, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint
 
@@ -128,7 +127,7 @@ class Driver:
             endpoint.connect(Address(Part.API, number))
         self._check_level()
         self._meet_newcomers([entry for entry in self.wal.recovered if entry.index > self.seen_index])
-        self._sure_at = time.monotonic() + STORAGE_S_MAX
+        self._sure_at = system.clock.monotonic() + STORAGE_S_MAX
         self.core.stand_back(is_unsure)
         self._loop.add_reader(endpoint.fileno(), self.turn)
         self._next_tick = self._loop.time() + self.times.tick_s
@@ -203,7 +202,7 @@ class Driver:
         meetings = stream.meetings
         batches = self._endpoint.receive(FRAMES_MAX)
         is_late = stream.meetings != meetings  # storage restarted meanwhile: its messages are old
-        now = time.monotonic()
+        now = system.clock.monotonic()
         for channel, arrived in batches:
             for kind, body in arrived:
                 if self.distrust.finding and kind in (Kind.PROPOSE, Kind.READ):
@@ -423,7 +422,7 @@ class Driver:
         if self.failure.done():
             return
         try:
-            self._pass_time(time.monotonic())
+            self._pass_time(system.clock.monotonic())
             self._work()
         except Exception as error:  # as in `turn`
             self._fail(error)

@@ -16,7 +16,6 @@ Every step is durable before the next one. After a crash, all steps after the gr
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -37,6 +36,7 @@ from quorate.node.config import Config
 from quorate.node.directories import sync_directory
 from quorate.node.lifecycle import OperatorError
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import system
 from quorate.wire.messages import ClusterOp
 
 log = logs.named("healing")
@@ -161,10 +161,10 @@ def _wait_for_grant(claim: Claim, urls: list[str], help_: Help) -> Grant:
                 urls += [leader_url for leader_url in error.leader_urls if leader_url not in urls]
             except (OSError, ValueError, KeyError) as error:
                 failures.append(str(error) or type(error).__name__)
-        if time.monotonic() - complained_at > COMPLAIN_S:
-            complained_at = time.monotonic()
+        if system.clock.monotonic() - complained_at > COMPLAIN_S:
+            complained_at = system.clock.monotonic()
             log.warn("waiting for the others to take this member back", failures=failures)
-        time.sleep(RETRY_S)
+        system.clock.sleep(RETRY_S)
 
 
 # --- coming back ---

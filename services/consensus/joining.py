@@ -8,7 +8,6 @@ Members whose list lacks it are asked again for a few seconds, unless all agree.
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -20,6 +19,7 @@ from quorate.consensus.membership import Member
 from quorate.node import logs
 from quorate.node.lifecycle import OperatorError
 from quorate.node.tls_failures import explain
+from quorate.wire import system
 
 log = logs.named("bootstrap")
 
@@ -46,8 +46,8 @@ FetchMembers = Callable[[str, float], Known]
 class Patience:
     """The clock and the total time for repeated requests."""
 
-    now: Callable[[], float] = time.monotonic
-    sleep: Callable[[float], None] = time.sleep
+    now: Callable[[], float] = system.clock.monotonic
+    sleep: Callable[[float], None] = system.clock.sleep
     total_s: float = PATIENCE_S
 
 

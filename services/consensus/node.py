@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
-import time
 from dataclasses import replace
 
 from quorate.consensus.bootstrap import Start
@@ -27,6 +25,7 @@ from quorate.consensus.rebuilding import Rebuilding
 from quorate.consensus.replacing import Replacing
 from quorate.consensus.wal import Wal
 from quorate.node.config import Config
+from quorate.wire import system
 from quorate.wire.sockets import Channel, Endpoint
 
 
@@ -67,7 +66,7 @@ def make_driver(config: Config, start: Start, endpoint: Endpoint, rng: random.Ra
         applied_index=base,
     )
     return Driver(
-        asyncio.get_running_loop(),
+        system.running_loop(),
         endpoint,
         core,
         wal,
@@ -110,11 +109,11 @@ class Node(Parts):
         self._resignation.tick(now)
 
     def membership_changed(self) -> None:
-        self._advance(time.monotonic())
+        self._advance(system.clock.monotonic())
 
     def leader_changed(self) -> None:
         """Publish this member at once, not at the next tick, because clients wait for it."""
-        self._publisher.propose_missing(time.monotonic())
+        self._publisher.propose_missing(system.clock.monotonic())
         self.driver.schedule()
 
     def ailments(self) -> list[str]:

@@ -18,7 +18,6 @@ import contextlib
 import socket
 import ssl
 import threading
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -57,6 +56,7 @@ from quorate.consensus.raft.messages import Append, Forward
 from quorate.node import logs
 from quorate.node.tls import PeerRefused
 from quorate.node.tls_failures import Refusals, explain
+from quorate.wire import system
 
 log = logs.named("peers")
 
@@ -265,7 +265,7 @@ class Peers:
         hello = Hello(link.kind, *ids, self.has_empty_log(), self._knows_as_started(peer.id))
         url = peer.urls[peer.next_url % len(peer.urls)]
         arguments = (peer, link, url, hello)
-        threading.Thread(target=self._dial_in_thread, args=arguments, name="dial", daemon=True).start()
+        system.threads.Thread(target=self._dial_in_thread, args=arguments, name="dial", daemon=True).start()
 
     def _dial_in_thread(self, peer: Peer, link: Link, url: str, hello: Hello) -> None:
         outcome: socket.socket | Exception
@@ -335,7 +335,7 @@ class Peers:
     def _look_active(self, peer: Peer) -> None:
         is_active = all(link.outgoing or (peer.id, link.kind) in self._incoming for link in peer.links.values())
         if is_active and peer.active_since is None:
-            peer.active_since = time.monotonic()
+            peer.active_since = system.clock.monotonic()
             log.info("peer became active", peer_id=f"{peer.id:x}")
         elif not is_active and peer.active_since is not None:
             peer.active_since = None
@@ -380,7 +380,7 @@ class Peers:
                 connection.close()  # the peer will retry
                 continue
             where = f"[{address[0]}]:{address[1]}" if len(address) > 2 else ":".join(map(str, address))
-            threading.Thread(
+            system.threads.Thread(
                 target=self._greet, args=(connection, where, is_encrypted), name="answer", daemon=True
             ).start()
 
@@ -393,7 +393,7 @@ class Peers:
                 encrypted = shake_hands(connection, self._settings.server_context)
                 connection = encrypted
                 self._settings.judge(encrypted, address.rpartition(":")[0].strip("[]"))
-            deadline = time.monotonic() + HANDSHAKE_TIMEOUT_S
+            deadline = system.clock.monotonic() + HANDSHAKE_TIMEOUT_S
             head = read_head(connection, deadline)
             if head == PREFACE:
                 self.on_client(connection)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import threading
-import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
@@ -27,6 +26,7 @@ from quorate.consensus.raft.confchange import replacement
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import system
 from quorate.wire.errors import MEMBER_NOT_FOUND, CallFailed, EtcdError
 
 log = logs.named("cluster")
@@ -178,7 +178,7 @@ class Replacing:
     def _replace(self, lost: Member, claim: Claim, done: Future[tuple[HTTPStatus, bytes]]) -> None:
         driver = self._driver
         membership = driver.membership
-        second = int(time.time())
+        second = int(system.clock.time())
         while (fresh := member_id(lost.peer_urls, "", second)) in membership.members or fresh in membership.removed:
             second += 1
         newcomer = Member(fresh, lost.peer_urls, is_learner=True)

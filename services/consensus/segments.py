@@ -12,6 +12,7 @@ from typing import Final
 from quorate.consensus.wal_format import HEADER_BYTES, SegmentHeader
 from quorate.node.directories import sync_directory
 from quorate.node.room import is_full
+from quorate.wire import system
 
 ZEROS: Final = bytes(1 << 20)
 SPARE: Final = "spare.tmp"
@@ -28,11 +29,11 @@ class DirectoryInUse(Exception):  # noqa: N818 - it states a condition
 
 def lock_directory(directory: Path) -> int:
     """Lock `directory` until the returned descriptor is closed. DirectoryInUse if another process has the lock."""
-    descriptor = os.open(directory / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
+    descriptor = system.disk.open(directory / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        system.file_locks.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        os.close(descriptor)
+        system.disk.close(descriptor)
         raise DirectoryInUse(directory) from None
     return descriptor
 
@@ -40,14 +41,14 @@ def lock_directory(directory: Path) -> int:
 def write_durably(path: Path, data: bytes) -> None:
     """Replace the content of `path`. After a crash the file has either the old or the new content."""
     temporary = path.with_name(path.name + ".tmp")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
+    descriptor = system.disk.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
     try:
         view = memoryview(data)
         while view:
-            view = view[os.write(descriptor, view) :]
-        os.fsync(descriptor)
+            view = view[system.disk.write(descriptor, view) :]
+        system.disk.fsync(descriptor)
     finally:
-        os.close(descriptor)
+        system.disk.close(descriptor)
     temporary.rename(path)
     sync_directory(path.parent)
 
@@ -73,7 +74,7 @@ class Segment:
         self.descriptor = descriptor
 
     def close(self) -> None:
-        os.close(self.descriptor)
+        system.disk.close(self.descriptor)
 
 
 class SegmentStore:
@@ -100,7 +101,7 @@ class SegmentStore:
         """Prepare a spare segment in the background, unless there is one. `failure` shows if the disk is full."""
         if self._ready or (self._worker is not None and self._worker.is_alive()):
             return
-        self._worker = threading.Thread(target=self._prepare, name="wal-prepare", daemon=True)
+        self._worker = system.threads.Thread(target=self._prepare, name="wal-prepare", daemon=True)
         self._worker.start()
 
     def create(self, header: SegmentHeader) -> Segment:
@@ -111,15 +112,15 @@ class SegmentStore:
         if not self._ready:
             self._make_spare()
         path = self.directory / segment_name(header.seq, header.base.index + 1)
-        descriptor = os.open(self._spare, os.O_RDWR | os.O_CLOEXEC)
+        descriptor = system.disk.open(self._spare, os.O_RDWR | os.O_CLOEXEC)
         try:
-            os.pwrite(descriptor, header.pack(), 0)
-            os.fsync(descriptor)
+            system.disk.pwrite(descriptor, header.pack(), 0)
+            system.disk.fsync(descriptor)
             self._ready = False
             self._spare.rename(path)
             sync_directory(self.directory)
         except OSError:
-            os.close(descriptor)
+            system.disk.close(descriptor)
             raise
         return Segment(path, header, descriptor)
 
@@ -157,14 +158,14 @@ class SegmentStore:
         """
         unfinished = self._spare.with_suffix(".new")
         try:
-            descriptor = os.open(unfinished, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
+            descriptor = system.disk.open(unfinished, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
             try:
-                os.posix_fallocate(descriptor, 0, self.segment_bytes)
+                system.disk.posix_fallocate(descriptor, 0, self.segment_bytes)
                 for offset in range(0, self.segment_bytes, len(ZEROS)):
-                    os.pwrite(descriptor, ZEROS[: self.segment_bytes - offset], offset)
-                os.fsync(descriptor)
+                    system.disk.pwrite(descriptor, ZEROS[: self.segment_bytes - offset], offset)
+                system.disk.fsync(descriptor)
             finally:
-                os.close(descriptor)
+                system.disk.close(descriptor)
             unfinished.rename(self._spare)
         except OSError as error:
             self.failure = error if is_full(error) else None

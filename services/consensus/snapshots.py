@@ -15,7 +15,6 @@ import json
 import os
 import socket
 import threading
-import time
 import uuid
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -50,6 +49,7 @@ from quorate.node.buckets import Buckets
 from quorate.node.directories import sync_directory
 from quorate.node.tls import PeerRefused
 from quorate.node.tls_failures import explain
+from quorate.wire import system
 
 log = logs.named("snapshot")
 
@@ -185,7 +185,7 @@ class Snapshots:
         self._receiving = threading.Lock()
         self._closed = False
         for leftover in directory.glob("*.part"):
-            if time.time() - leftover.stat().st_mtime > PART_LIFETIME_S:
+            if system.clock.time() - leftover.stat().st_mtime > PART_LIFETIME_S:
                 leftover.unlink()
         for image in directory.glob(IMAGES):  # left by an earlier run; nothing refers to them
             image.unlink(missing_ok=True)
@@ -225,7 +225,7 @@ class Snapshots:
             self._ask()
             return
         known_term = driver.core.term_at(index)
-        self._image = Image(index, known_term or term, image, membership, time.monotonic(), size)
+        self._image = Image(index, known_term or term, image, membership, system.clock.monotonic(), size)
         self._start_streams(self._image)
 
     def install_path(self, index: int) -> str | None:
@@ -280,7 +280,7 @@ class Snapshots:
 
     def _fresh_image(self) -> Image | None:
         image = self._image
-        if image is None or time.monotonic() - image.needed_at > IMAGE_LIFETIME_S:
+        if image is None or system.clock.monotonic() - image.needed_at > IMAGE_LIFETIME_S:
             return None
         return image if image.index >= self._driver.core.first_index - 1 else None
 
@@ -316,7 +316,7 @@ class Snapshots:
                 continue
             self._streaming[number] = image.index
             arguments = (number, member.peer_urls, image, self._driver.core.term)
-            threading.Thread(target=self._stream, args=arguments, name="snapshot-send", daemon=True).start()
+            system.threads.Thread(target=self._stream, args=arguments, name="snapshot-send", daemon=True).start()
 
     def _report(self, number: int, ok: bool, index: int) -> None:
         if not self._closed:
@@ -325,7 +325,7 @@ class Snapshots:
 
     def _finished(self, number: int, ok: bool, index: int) -> None:
         self._streaming.pop(number, None)
-        now = time.monotonic()
+        now = system.clock.monotonic()
         image = self._image if self._image is not None and self._image.index == index else None
         if ok:
             self.sent += 1
@@ -342,7 +342,7 @@ class Snapshots:
     # --- sending, in a thread ---
 
     def _stream(self, number: int, urls: tuple[str, ...], image: Image, term: int) -> None:
-        started = time.monotonic()
+        started = system.clock.monotonic()
         ok = False
         try:
             connection = self._dial(number, urls)
@@ -350,7 +350,7 @@ class Snapshots:
                 frames = FrameSocket(connection, image.membership.cluster_id, self._settings.member_id, number)
                 self._send_image(frames, number, image, term)
             ok = True
-            took = f"{time.monotonic() - started:.3f}s"
+            took = f"{system.clock.monotonic() - started:.3f}s"
             log.info("sent snapshot", to=f"{number:x}", index=image.index, bytes=image.size, took=took)
         except (OSError, BadRequest, Refused, PeerRefused, FrameDamaged, ValueError) as error:
             log.warn("failed to send snapshot", to=f"{number:x}", index=image.index, error=explain(error))
@@ -373,7 +373,7 @@ class Snapshots:
         described = Described(image.index, image.term, image.size, image.name, image.membership)
         frames.send(SnapshotMeta(*way, described.pack()))
         position = acknowledged = self._acknowledged(frames)
-        started, begun_at = time.monotonic(), position
+        started, begun_at = system.clock.monotonic(), position
         with image.path.open("rb") as file:
             crc = checksum_of(file, position)
             while position < image.size:
@@ -383,9 +383,9 @@ class Snapshots:
                 frames.send(SnapshotChunk(*way, position, google_crc32c.value(data), data))
                 crc = google_crc32c.extend(crc, data)
                 position += len(data)
-                ahead = (position - begun_at) / BYTES_PER_SECOND_MAX - (time.monotonic() - started)
+                ahead = (position - begun_at) / BYTES_PER_SECOND_MAX - (system.clock.monotonic() - started)
                 if ahead > 0:
-                    time.sleep(ahead)
+                    system.clock.sleep(ahead)
                 while position - acknowledged > WINDOW_CHUNKS * CHUNK_BYTES:
                     acknowledged = self._acknowledged(frames)
         frames.send(SnapshotEnd(*way, crc))
@@ -428,17 +428,17 @@ class Snapshots:
             if other != part:
                 other.unlink()
         way = (hello.to_id, hello.from_id, meta.term)
-        began = time.monotonic()
+        began = system.clock.monotonic()
         descriptor = os.open(part, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
-        with os.fdopen(descriptor, "r+b", buffering=0) as file, ThreadPoolExecutor(1, "snapshot-sync") as disk:
+        with os.fdopen(descriptor, "r+b", buffering=0) as file, system.thread_pool(1, "snapshot-sync") as disk:
             self._receive_chunks(frames, file, size, way, part, disk)
-            sync_began = time.monotonic()
+            sync_began = system.clock.monotonic()
             _sync(os.fsync, file.fileno(), part)
-            self.syncs.add(time.monotonic() - sync_began)
+            self.syncs.add(system.clock.monotonic() - sync_began)
         whole = self._directory / f"{index:016x}{SUFFIX}"
         part.rename(whole)
         sync_directory(self._directory)
-        self.saves.add(time.monotonic() - began)
+        self.saves.add(system.clock.monotonic() - began)
         snapshot = raft.SnapshotMeta(index, described.term, membership.conf)
         message = raft.InstallSnapshot(hello.from_id, hello.to_id, meta.term, snapshot)
         done: Future[None] = Future()

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import errno
 import os
-import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import pairwise
@@ -41,6 +40,7 @@ from quorate.node import logs
 from quorate.node.buckets import Buckets
 from quorate.node.directories import sync_directory
 from quorate.node.room import is_full
+from quorate.wire import system
 
 log = logs.named("wal")
 
@@ -64,7 +64,7 @@ class Wal:
         self.member_id = member_id
         self.hard_state = HardState()
         self.recovered: list[Entry] = []  # entries of the kinds requested from `recover`
-        self.sync: Callable[[int], None] = os.fdatasync
+        self.sync: Callable[[int], None] = system.disk.fdatasync
         self.written_bytes = 0
         self.writes, self.syncs = Buckets(0.001, 2, 14), Buckets(0.001, 2, 14)  # their durations in seconds
         self._positions = Positions(Base(0, 0, 0))
@@ -123,7 +123,7 @@ class Wal:
             wal._write_again()
             wal._drop_voided()
         except BaseException:
-            os.close(lock)
+            system.disk.close(lock)
             raise
         wal._store.prepare()
         return wal
@@ -139,7 +139,7 @@ class Wal:
         for segment in self._segments.values():
             segment.close()
         self._segments.clear()
-        os.close(self._lock)
+        system.disk.close(self._lock)
 
     # --- writing ---
 
@@ -179,14 +179,14 @@ class Wal:
         encoded = encode_batch(segment.header.nonce, self._batch + 1, base, entries, hard_state)
         data = encoded.data
         offset = self._offset
-        began = time.perf_counter()
-        written = os.pwrite(segment.descriptor, data, offset)
+        began = system.clock.perf_counter()
+        written = system.disk.pwrite(segment.descriptor, data, offset)
         while written < len(data):
-            written += os.pwrite(segment.descriptor, data[written:], offset + written)
-        wrote = time.perf_counter()
+            written += system.disk.pwrite(segment.descriptor, data[written:], offset + written)
+        wrote = system.clock.perf_counter()
         self.sync(segment.descriptor)
         self.writes.add(wrote - began)
-        self.syncs.add(time.perf_counter() - wrote)
+        self.syncs.add(system.clock.perf_counter() - wrote)
         self.written_bytes += written
         self._batch += 1
         self._offset = offset + written
@@ -292,7 +292,7 @@ class Wal:
     def _read_entry(self, index: int, position: Position) -> Entry:
         segment = self._segments[position.seq]
         try:
-            data = os.pread(segment.descriptor, position.size, position.offset)
+            data = system.disk.pread(segment.descriptor, position.size, position.offset)
         except OSError as error:
             if error.errno != errno.EIO:
                 raise
@@ -315,7 +315,7 @@ class Wal:
             self.sync = _no_sync
 
     def _switch(self, base: Base, reset: bool = False) -> Segment:
-        nonce = int.from_bytes(os.urandom(4), "little") | 1
+        nonce = int.from_bytes(system.random_bytes(4), "little") | 1
         header = SegmentHeader(nonce, self.cluster_id, self.member_id, self._seq + 1, base, self._batch, reset)
         try:
             segment = self._store.create(header)
@@ -334,20 +334,20 @@ class Wal:
         previous: Scan | None = None
         kept: set[int] = set()
         for path in paths:
-            descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+            descriptor = system.disk.open(path, os.O_RDWR | os.O_CLOEXEC)
             try:
                 data = _content_of(path, descriptor)
                 header = SegmentHeader.unpack(str(path), data)
                 scan = scan_segment(str(path), data, header)
                 if path == paths[-1] and self._cuts_for_nothing(header, scan, previous):
-                    os.close(descriptor)
+                    system.disk.close(descriptor)
                     path.unlink()
                     break
                 self._join(path, header, previous)
                 self._last_batch = scan.last, data[scan.last : scan.end]
                 del data  # free the memory before the next segment is read
             except BaseException:
-                os.close(descriptor)
+                system.disk.close(descriptor)
                 raise
             self._segments[header.seq] = Segment(path, header, descriptor)
             self._take(header, scan)
@@ -372,7 +372,7 @@ class Wal:
         descriptor = self._segments[self._seq].descriptor
         offset, batch = self._last_batch  # the verified content, because another read from the disk could differ
         while batch:
-            written = os.pwrite(descriptor, batch, offset)
+            written = system.disk.pwrite(descriptor, batch, offset)
             offset, batch = offset + written, batch[written:]
         self._last_batch = 0, b""
         self.sync(descriptor)
@@ -442,7 +442,7 @@ def _content_of(path: Path, descriptor: int) -> bytes:
         damage = error
     offset = 0
     with suppress(OSError):
-        while piece := os.pread(descriptor, PAGE_BYTES, offset):
+        while piece := system.disk.pread(descriptor, PAGE_BYTES, offset):
             offset += len(piece)
     raise DamagedLog(str(path), offset, f"the disk cannot read it ({damage.strerror})") from damage
 

@@ -1,6 +1,5 @@
-"""A monotonic clock for everything that waits. Tests replace it to control time."""
+"""The clock that a service is given: `system.clock`, or one that a test controls."""
 
-import time
 from typing import Protocol
 
 
@@ -10,10 +9,3 @@ class Clock(Protocol):
     def monotonic(self) -> float:
         """Seconds."""
         ...
-
-
-class SystemClock:
-    """The machine's own clock."""
-
-    def monotonic(self) -> float:
-        return time.monotonic()

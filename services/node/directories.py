@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from quorate.wire import system
+
 
 def sync_directory(directory: Path) -> None:
     """Make new names, renames and removals in `directory` durable."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptor = system.disk.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(descriptor)
+        system.disk.fsync(descriptor)
     finally:
-        os.close(descriptor)
+        system.disk.close(descriptor)

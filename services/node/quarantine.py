@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.node.directories import sync_directory
+from quorate.wire import system
 
 NAME: Final = "quarantine"
 MARK: Final = "replaced"  # a file in the quarantine; it names the newest place whose data has been replaced
@@ -36,10 +37,8 @@ def move_aside(directory: Path, paths: Iterable[Path]) -> Path:
             path.rename(place / path.name)
     for changed in (place, quarantine, directory):
         sync_directory(changed)
-    import shutil  # late, because databases are rarely damaged
-
     for outdated in _outdated(quarantine):
-        shutil.rmtree(outdated)
+        _remove(outdated)
     return place
 
 
@@ -51,6 +50,15 @@ def note_whole(directory: Path) -> None:
         draft = quarantine / f"{MARK}.tmp"
         draft.write_text(places[-1].name)
         draft.replace(quarantine / MARK)
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        for inner in path.iterdir():
+            _remove(inner)
+        path.rmdir()
+    else:
+        path.unlink()
 
 
 def _outdated(quarantine: Path) -> list[Path]:
@@ -74,7 +82,7 @@ def _replaced_until(quarantine: Path) -> str:
 
 def _new_place(quarantine: Path) -> Path:
     """Create a place whose name sorts last, even if the clock was set back."""
-    name = datetime.now(UTC).strftime("%Y%m%dT%H%M%S.%fZ")
+    name = datetime.fromtimestamp(system.clock.time(), UTC).strftime("%Y%m%dT%H%M%S.%fZ")
     newest = max((place.name for place in _places(quarantine)), default="")
     place = quarantine / (name if name > newest else f"{newest}+")
     place.mkdir(mode=0o700)

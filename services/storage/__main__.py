@@ -5,11 +5,10 @@ from __future__ import annotations
 import gc
 import sqlite3
 import sys
-import time
 from pathlib import Path
 
 from quorate.node import lifecycle, logs, quarantine
-from quorate.node.clock import Clock, SystemClock
+from quorate.node.clock import Clock
 from quorate.node.config import Config
 from quorate.node.lasting import Lasting
 from quorate.node.lifecycle import OperatorError
@@ -20,6 +19,7 @@ from quorate.storage.schema import DamagedDatabase, WrongFormat, means_damage
 from quorate.storage.service import Service
 from quorate.storage.settings import lease_ttl_min
 from quorate.storage.state import State
+from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 
@@ -80,7 +80,7 @@ def serve(config: Config, *, is_anew: bool) -> Path | None:
 
     `is_anew` is true when the database replaces a damaged one.
     """
-    clock = SystemClock()
+    clock = system.clock
     log = logs.named("storage")
     state = opened(config, clock, log)
     log.info("opened the database", keys=len(state.store.index.live), revision=state.store.revision)
@@ -108,7 +108,7 @@ def opened(config: Config, clock: Clock, log: Log) -> State:
                 )
         except DiskFull as finding:
             full_disk.found(now, str(finding))
-            time.sleep(FULL_DISK_SECONDS)
+            system.clock.sleep(FULL_DISK_SECONDS)
             continue
         if full_disk.is_on:
             log.warn("there is room to open the database")

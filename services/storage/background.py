@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from time import perf_counter
 from typing import Final
 
 from quorate.storage.answering import Answers
@@ -12,6 +11,7 @@ from quorate.storage.compaction import Compaction
 from quorate.storage.database import Database, DiskFull
 from quorate.storage.readers import Readers
 from quorate.storage.vacuum import Vacuum
+from quorate.wire import system
 
 BUSY_SECONDS: Final = 0.01  # if batches come closer together, there is no idle time between them
 
@@ -74,9 +74,9 @@ class Background:
             return False
         commits.dirty_since = commits.dirty_since or self._applier.now
         if compaction.wants_commit:
-            began = perf_counter()
+            began = system.clock.perf_counter()
             commits.commit()
-            compaction.committed(perf_counter() - began)
+            compaction.committed(system.clock.perf_counter() - began)
         return compaction.is_due
 
     def _advance_vacuum(self) -> None:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import os
 import socket
 import sys
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -23,6 +22,7 @@ from quorate.node import logs
 from quorate.proto import rpc_pb2
 from quorate.storage import schema
 from quorate.storage.etcd_file import etcd_file
+from quorate.wire import system
 from quorate.wire.backups import SIZE
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def begin(database: Path, target: str, members: bytes, note_damage: Callable[[st
     assert process.stdout is not None
     if process.stdout.readline() != BEGUN:
         raise NoBackup(_ended(process, note_damage))
-    threading.Thread(target=_ended, args=(process, note_damage), name="backup", daemon=True).start()
+    system.threads.Thread(target=_ended, args=(process, note_damage), name="backup", daemon=True).start()
 
 
 def _ended(process: subprocess.Popen[bytes], note_damage: Callable[[str], None]) -> str:

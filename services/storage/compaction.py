@@ -17,13 +17,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from heapq import merge
 from itertools import islice
-from time import perf_counter, time
 from typing import Final
 
 from quorate.node.buckets import Buckets
 from quorate.storage.mvcc import Store
 from quorate.storage.pacing import SLICE_SECONDS, Rest, next_size
 from quorate.storage.schema import PAGE_BYTES
+from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT, main_revision
 
 SLICE_RECORDS: Final = 400  # a slice ends here or after SLICE_SECONDS
@@ -90,7 +90,7 @@ class Compaction:
 
     def advance(self, records_max: int = SLICE_RECORDS) -> None:
         """Do one slice. Call it only when `is_due`. DiskFull if there is no room."""
-        started = perf_counter()
+        started = system.clock.perf_counter()
         database = self._store.database
         if self._rollbacks != database.rollbacks:
             self._rollbacks = database.rollbacks
@@ -108,16 +108,16 @@ class Compaction:
         left = records_max
         while left > 0 and self._target >= 0:
             left -= self._step(min(left, STEP_RECORDS))
-            if perf_counter() >= end:
+            if system.clock.perf_counter() >= end:
                 break
-        spent = perf_counter() - started
+        spent = system.clock.perf_counter() - started
         self.rest.begin(spent)
         self.slice_ms.add(spent * 1000)
         self._spent_ms += spent * 1000
         if self._target < 0:
             self.total_ms.add(self._spent_ms)
             self._spent_ms = 0.0
-            self.ended_at = time()
+            self.ended_at = system.clock.time()
 
     def _step(self, records_max: int) -> int:
         """Scan or delete a few records. Returns how many."""

@@ -23,11 +23,10 @@ import os
 import sqlite3
 import threading
 from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from time import perf_counter
 from typing import Any, Final
 
 from quorate.node.buckets import Buckets
@@ -35,6 +34,7 @@ from quorate.node.directories import sync_directory
 from quorate.node.room import has_room
 from quorate.storage import schema
 from quorate.storage.schema import seal_of
+from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
 Row = tuple[int, int, bytes, bytes]  # record id, record id of the key's previous record or 0, key, blob
@@ -136,7 +136,7 @@ class Database:
         self.rollbacks = 0  # transactions rolled back because the disk was full
         self.marks = Marks(*schema.marks(self.connection))
         self._written = self._marks()
-        self._checkpointer = ThreadPoolExecutor(1, "checkpoint")
+        self._checkpointer = system.thread_pool(1, "checkpoint")
         self._checkpoint: Future[None] | None = None
         self._still = threading.Lock()  # held while the file must not change: by a checkpoint or by a copy
         self._copying: set[int] = set()  # threads in `held_still`; a set, because adding to it is atomic
@@ -195,7 +195,7 @@ class Database:
 
         DiskFull if there is no room. Everything is still pending then, except the changes of `run_many`.
         """
-        started = perf_counter()
+        started = system.clock.perf_counter()
         with self._room():
             written = self._write()
         if written:
@@ -203,7 +203,7 @@ class Database:
             self._changes = []
             self._inserted = self.pending_bytes = 0
             self.measure()
-            self.commit_seconds.add(perf_counter() - started)
+            self.commit_seconds.add(system.clock.perf_counter() - started)
 
     def _write(self) -> bool:
         if self._inserted < len(self.pending):

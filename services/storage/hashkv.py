@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 from struct import Struct
-from time import perf_counter
 from typing import Final
 
 import google_crc32c
@@ -20,6 +19,7 @@ import google_crc32c
 from quorate.node.buckets import Buckets
 from quorate.storage import schema
 from quorate.storage.records import KEY_TAG, bytes_field, key_value_of
+from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT, SUBS_MAX
 
 _RECORD_KEY: Final = Struct(">QcQ")
@@ -38,9 +38,9 @@ class HashTimes:
 
 def timed(hashing: Callable[[], int], seconds: Buckets) -> int:
     """Compute the hash and record the duration."""
-    began = perf_counter()
+    began = system.clock.perf_counter()
     value = hashing()
-    seconds.add(perf_counter() - began)
+    seconds.add(system.clock.perf_counter() - began)
     return value
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import sqlite3
 from math import inf
 from pathlib import Path
-from time import perf_counter
 from typing import Final
 
 from quorate.node.lasting import Lasting
@@ -18,6 +17,7 @@ from quorate.storage.apply import Applier
 from quorate.storage.readers import Readers
 from quorate.storage.scans import Task
 from quorate.storage.state import State
+from quorate.wire import system
 from quorate.wire.messages import IMAGE, Kind
 from quorate.wire.sockets import Channel
 
@@ -57,13 +57,13 @@ class ImageOrders:
         self.to_install = path
 
     def _work(self) -> bytes:
-        started = perf_counter()
+        started = system.clock.perf_counter()
         try:
             image = snapshot.take(self._state.database)
         except (OSError, sqlite3.OperationalError) as error:
             self._failure = str(error)
             return b""
-        self._readers.image_seconds.add(perf_counter() - started)
+        self._readers.image_seconds.add(system.clock.perf_counter() - started)
         return IMAGE.pack(image.index, image.term) + str(image.path).encode()
 
     def _taken(self, body: bytes) -> None:

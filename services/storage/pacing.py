@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from time import perf_counter
 from typing import Final
+
+from quorate.wire import system
 
 SLICE_SECONDS: Final = 0.001
 PAUSE_SHARE: Final = 3  # under load, the pause after a slice is this many times as long as the slice
@@ -18,11 +19,11 @@ class Rest:
     @property
     def is_on(self) -> bool:
         """Whether the next slice should wait while batches keep arriving."""
-        return perf_counter() < self._until
+        return system.clock.perf_counter() < self._until
 
     def begin(self, slice_seconds: float) -> None:
         """A slice that took so long has ended."""
-        self._until = perf_counter() + slice_seconds * PAUSE_SHARE
+        self._until = system.clock.perf_counter() + slice_seconds * PAUSE_SHARE
 
 
 def next_size(size: int, seconds: float, least: int, most: int) -> int:

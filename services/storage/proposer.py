@@ -10,7 +10,6 @@ ensureLeadership).
 
 from __future__ import annotations
 
-import time
 from math import inf
 from typing import Final
 
@@ -20,6 +19,7 @@ from quorate.proto import rpc_pb2
 from quorate.storage.apply import CHECKPOINT, EXPIRE, Applier
 from quorate.storage.auto_compaction import Policy
 from quorate.storage.corruption import Corruption
+from quorate.wire import system
 from quorate.wire.messages import Op, pack_command
 from quorate.wire.stamps import stamp
 from quorate.wire.v2 import Method, Request
@@ -87,7 +87,7 @@ class Proposer:
         if self._applier.wants_space_alarm or self._applier.alarms.active:
             self._raise_space_alarm(now, commands)
         if commands and self._applier.store.moments.is_on:
-            commands[0] = stamp(time.time()) + commands[0]
+            commands[0] = stamp(system.clock.time()) + commands[0]
         return commands
 
     def _expire_leases(self, now: float, commands: list[bytes]) -> None:
@@ -97,7 +97,7 @@ class Proposer:
 
     def _expire_v2_keys(self, commands: list[bytes]) -> None:
         """Keys of the v2 API expire at a time of day. So a proposal of a replaced leader does no harm."""
-        time_ns = int(time.time() * 1e9)
+        time_ns = int(system.clock.time() * 1e9)
         if self._applier.v2_store.expiry.first(time_ns) is not None and not self._applier.alarms.is_corrupt:
             commands.append(pack_command(Op.V2, Request(Method.SYNC, b"", time_ns=time_ns).pack()))
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
-from time import perf_counter
+from concurrent.futures import Future
 from typing import Any, Final
 
 from quorate.node.buckets import Buckets
 from quorate.storage.flows import Flow
 from quorate.storage.range_times import duration_buckets
 from quorate.storage.scans import Body, KeyScan, Scan, Task, Work
+from quorate.wire import system
 
 READER_THREADS: Final = 2  # a large read does not wait for another; more would only share two cores
 
@@ -30,7 +30,7 @@ class Readers:
         self.image_seconds = Buckets(0.01, 2, 17)
         self.range_seconds = duration_buckets()
         self._wake = wake
-        self._pool = ThreadPoolExecutor(READER_THREADS, "reader")
+        self._pool = system.thread_pool(READER_THREADS, "reader")
         self._waiting: deque[tuple[Deliver, Work, Refuse | None]] = deque()
         self._tasks: deque[tuple[Deliver, Work, Refuse | None]] = deque()
         self._naming: tuple[Deliver, Scan, Refuse | None] | None = None
@@ -95,7 +95,7 @@ class Readers:
                 self._start(deliver, scan, refuse, commit)
             else:
                 deliver(scan.read())
-                self.range_seconds.add(perf_counter() - scan.began)
+                self.range_seconds.add(system.clock.perf_counter() - scan.began)
                 self._wake()
 
     def collect(self) -> None:
@@ -106,7 +106,7 @@ class Readers:
             deliver, work = self._reading.pop(future)
             deliver(future.result())
             if isinstance(work, Scan):
-                self.range_seconds.add(perf_counter() - work.began)
+                self.range_seconds.add(system.clock.perf_counter() - work.began)
             if isinstance(work, KeyScan):
                 work.remember()
 

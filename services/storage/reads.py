@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from time import perf_counter
 
 from google.protobuf.message import DecodeError, Message
 
@@ -22,7 +21,7 @@ from quorate.storage.key_lists import KeyList
 from quorate.storage.records import integer_field
 from quorate.storage.scans import ChunkScan, KeyScan, Scan, Task, Work
 from quorate.storage.schema import DamagedDatabase
-from quorate.wire import errors
+from quorate.wire import errors, system
 from quorate.wire.backups import unpack_order
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE, Caller
@@ -145,15 +144,15 @@ class Questions:
     def _timed(self, range_: Callable[[bytes], bytes | Deferred], body: bytes) -> bytes | Deferred:
         """Answer a range and record how long it took. The readers record it for a deferred answer."""
         times = self._applier.range_times
-        began = perf_counter()
+        began = system.clock.perf_counter()
         try:
             answer = range_(body)
         except CallFailed:
-            times.failed.add(perf_counter() - began)
+            times.failed.add(system.clock.perf_counter() - began)
             raise
         times.measured += 1
         if isinstance(answer, bytes):
-            times.good.add(perf_counter() - began)
+            times.good.add(system.clock.perf_counter() - began)
         return answer
 
     def _range_message(self, body: bytes) -> bytes | Deferred:

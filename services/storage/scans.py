@@ -10,7 +10,6 @@ import sqlite3
 from collections.abc import Callable, Iterator
 from heapq import merge
 from itertools import chain, islice
-from time import perf_counter
 from typing import Final, Protocol
 
 from quorate.proto import rpc_pb2
@@ -20,6 +19,7 @@ from quorate.storage.flows import PART_BYTES, Flow
 from quorate.storage.key_lists import KeyList
 from quorate.storage.mvcc import Store, walk_back
 from quorate.storage.records import integer_field
+from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
 SLICE_KEYS: Final = 2000  # half a millisecond of the main thread
@@ -58,7 +58,7 @@ class Scan:
         self.revision = revision
         self.header = header
         self.is_named = False  # all keys were collected
-        self.began = perf_counter()
+        self.began = system.clock.perf_counter()
         self._store = store
         self._bound = revision + 1 << MAIN_SHIFT
         self._behind: bytes | None = None

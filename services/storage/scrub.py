@@ -7,7 +7,6 @@ columns of a row against the content of its record. The thread pauses after ever
 from __future__ import annotations
 
 import sqlite3
-import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -15,6 +14,7 @@ from typing import Final
 from quorate.storage import schema
 from quorate.storage.records import MOD_TAG, frame_bytes, read_varint
 from quorate.storage.schema import DamagedDatabase
+from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
 ROWS_AT_ONCE: Final = 500
@@ -99,8 +99,8 @@ class Scrub:
         self.fault: Exception | None = None
         self.is_over = False  # everything was read and is undamaged
         self._path = path
-        self._is_stopping = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="scrub", daemon=True)
+        self._is_stopping = system.threads.Event()
+        self._thread = system.threads.Thread(target=self._run, name="scrub", daemon=True)
         self._thread.start()
 
     def _run(self) -> None:

@@ -13,7 +13,6 @@ import select
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
-from time import perf_counter
 from typing import TYPE_CHECKING, Final
 
 from quorate.node import quarantine
@@ -42,7 +41,7 @@ from quorate.storage.scrub import Scrub
 from quorate.storage.settings import Settings, corruption_of
 from quorate.storage.state import State
 from quorate.storage.vacuum import Vacuum
-from quorate.wire import levels
+from quorate.wire import levels, system
 from quorate.wire.identity import AuthState
 from quorate.wire.messages import (
     APPLIED,
@@ -114,8 +113,8 @@ class Service:
         self._clock = clock
         self._log = log
         self._scrub = Scrub(state.database.path)
-        self._wake_up = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        self._poll = select.poll()
+        self._wake_up = system.wake_ups.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self._poll = system.polls.poll()
         self._poll.register(endpoint.fileno(), select.POLLIN)
         self._poll.register(self._wake_up, select.POLLIN)
         self.readers = Readers(self.wake)
@@ -171,7 +170,7 @@ class Service:
 
     def wake(self) -> None:
         """Wake the loop. May be called from any thread."""
-        os.eventfd_write(self._wake_up, 1)
+        system.wake_ups.eventfd_write(self._wake_up, 1)
 
     def turn(self, wait_ms: int) -> None:
         """One turn: process everything that has arrived, then do background work. Waits if there is nothing to do."""
@@ -220,7 +219,7 @@ class Service:
         """Release threads and descriptors. The state and the endpoint belong to the caller."""
         self._scrub.close()
         self.readers.close()
-        os.close(self._wake_up)
+        system.wake_ups.close(self._wake_up)
 
     def _wait(self, timeout_ms: int) -> bool:
         if self.endpoint.wait(0):
@@ -228,7 +227,7 @@ class Service:
         heard = self._poll.poll(timeout_ms)
         for descriptor, _ in heard:
             if descriptor == self._wake_up:
-                os.eventfd_read(self._wake_up)
+                system.wake_ups.eventfd_read(self._wake_up)
         return bool(heard)
 
     def _patience_ms(self, flushed: bool) -> int:
@@ -374,7 +373,7 @@ class Service:
         assert index == marks.applied_index + 1, f"entry {index} follows {marks.applied_index}"
         self.headers.reach_term(term)
         if kind == EntryKind.BATCH:
-            began = perf_counter()
+            began = system.clock.perf_counter()
             member_id = self.headers.member_id
             try:
                 for chunk in chunks_of(body[ENTRY.size :]):
@@ -386,7 +385,7 @@ class Service:
                         self.answers.reply(chunk.origin, chunk.number, results)
             except BadBatch as finding:  # all members meet the same error
                 self._log.error("an entry cannot be read to its end", index=index, reason=str(finding))
-            if (took_s := perf_counter() - began) > self._slow_apply_s:
+            if (took_s := system.clock.perf_counter() - began) > self._slow_apply_s:
                 self._tell_slow(index, took_s, len(body))
         elif kind == EntryKind.NOOP:  # the first entry of a leader
             self.state.lessor.extend(self.applier.now, self._election_timeout_s)

@@ -16,7 +16,6 @@ from __future__ import annotations
 import os
 import shutil
 import sqlite3
-import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -24,6 +23,7 @@ from typing import Final
 from quorate.node.directories import sync_directory
 from quorate.storage import schema
 from quorate.storage.database import Database
+from quorate.wire import system
 
 SUFFIX: Final = ".image.db"
 DRAFT: Final = "image.tmp"
@@ -70,7 +70,7 @@ def _copy_committed(database: Database, target: Path) -> None:
             if is_whole:
                 _copy_file(database.path, target)
                 return
-        time.sleep(STILL_PAUSE_SECONDS)
+        system.clock.sleep(STILL_PAUSE_SECONDS)
     _copy(database.path, target)
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from time import perf_counter
 from typing import Final
 
 from quorate.node.buckets import Buckets
 from quorate.storage.database import Database, room_for
 from quorate.storage.pacing import Rest, next_size
 from quorate.storage.schema import PAGE_BYTES
+from quorate.wire import system
 
 SLICE_PAGES: Final = 128  # at most; half a megabyte, one to two milliseconds on a fast disk
 SLICE_PAGES_MIN: Final = 8
@@ -36,7 +36,7 @@ class Vacuum:
     def request(self) -> None:
         """Start, or continue, until no page is free."""
         if not self.is_due:
-            self._began = perf_counter()
+            self._began = system.clock.perf_counter()
         self.is_due = True
 
     def give_up(self) -> None:
@@ -45,7 +45,7 @@ class Vacuum:
 
     def advance(self) -> None:
         """Do one slice and commit it. The caller has committed all pending rows. DiskFull if there is no room."""
-        started = perf_counter()
+        started = system.clock.perf_counter()
         pages = self._pages
         connection = self._database.connection
         with room_for(self._database.path), self._database.alone_in_wal():
@@ -54,8 +54,8 @@ class Vacuum:
         (free,) = connection.execute("PRAGMA freelist_count").fetchone()
         self.is_due = free > 0
         if not self.is_due:
-            self.seconds.add(perf_counter() - self._began)
+            self.seconds.add(system.clock.perf_counter() - self._began)
         self._database.measure()
-        spent = perf_counter() - started
+        spent = system.clock.perf_counter() - started
         self._pages = next_size(pages, spent, SLICE_PAGES_MIN, SLICE_PAGES)
         self.rest.begin(spent)

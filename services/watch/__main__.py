@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from quorate.node import lifecycle, logs
-from quorate.node.clock import SystemClock
 from quorate.node.config import Config
 from quorate.watch.service import Service
+from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 
@@ -13,7 +13,7 @@ from quorate.wire.sockets import Address, Endpoint
 def main(config: Config) -> None:
     """Serve until the process is asked to stop."""
     endpoint = Endpoint(config.run_path, Address(Part.WATCH))
-    service = Service(endpoint, config, SystemClock(), logs.named("watch"))
+    service = Service(endpoint, config, system.clock, logs.named("watch"))
     lifecycle.on_stop(service.stop)
     try:
         service.run()

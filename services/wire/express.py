@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from quorate.wire import zmtp
+from quorate.wire import system, zmtp
 
 IS_ON: Final = os.environ.get("QUORATE_EXPRESS_LANE", "on") != "off"
 KERNEL_BYTES: Final = 212_992  # requested for each direction; Linux' default limit, net.core.wmem_max
@@ -98,7 +98,7 @@ class Express:
 
     def __init__(self, path: Path, inbox: int) -> None:
         """Listen at `path`; OSError if that fails."""
-        self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        self._listener = system.sockets.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
             self._listener.bind(str(path))
             self._listener.listen(NEIGHBOURS_MAX)
@@ -107,7 +107,7 @@ class Express:
             raise
         self._listener.setblocking(False)
         self._inbox = inbox
-        self._loop = select.epoll()
+        self._loop = system.polls.epoll()
         self._loop.register(inbox, select.EPOLLIN)
         self._loop.register(self._listener.fileno(), select.EPOLLIN)
         self._events: list[tuple[int, int]] = []  # reported by epoll and not handled yet
@@ -119,7 +119,7 @@ class Express:
 
     def connect(self, path: Path) -> Outlet | None:
         """Connect to the neighbour that listens at `path`; None if that fails."""
-        link = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        link = system.sockets.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         try:
             link.setblocking(False)
             link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, KERNEL_BYTES)

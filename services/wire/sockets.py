@@ -1,4 +1,4 @@
-"""Batching links between the processes of one node. Only this module imports zmq.
+"""Batching links between the processes of one node. Only this module uses ZeroMQ sockets.
 
 Every process binds one inbox (a PULL socket on ``ipc://<run directory>/<part>.<number>.sock``) and holds one channel
 per neighbour (a PUSH socket to the neighbour's inbox). All messages for a neighbour from one turn of the event loop
@@ -31,7 +31,7 @@ from typing import NamedTuple
 
 import zmq
 
-from quorate.wire import express, zmtp
+from quorate.wire import express, system, zmtp
 from quorate.wire.messages import Part
 
 FRAMES_MAX = 16  # per direction and socket: enough to overlap two processes, small enough that load turns into batches
@@ -234,8 +234,8 @@ class Endpoint:
     def __init__(self, run_directory: Path, address: Address) -> None:
         self.run_directory = run_directory
         self.address = address
-        self.incarnation = int.from_bytes(os.urandom(4), "little") | 1
-        self.context = zmq.Context(io_threads=1)
+        self.incarnation = int.from_bytes(system.random_bytes(4), "little") | 1
+        self.context = system.zmq_context()
         self.channels: dict[Address, Channel] = {}
         self._senders: dict[int, Channel] = {}  # the same by `_sender_of`, to avoid making an address
         self.dropped_frames = 0
@@ -258,7 +258,7 @@ class Endpoint:
         finally:
             os.umask(mask)
         self._has_more = True  # frames may be in the inbox although its descriptor does not say so
-        self._sleeper = select.poll()
+        self._sleeper = system.polls.poll()
         self._sleeper.register(self.fileno(), select.POLLIN)
 
     def when_opened(self, on_open: Callable[[Channel, bytes], None]) -> None:

@@ -186,8 +186,8 @@ def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytest.Monk
             calls = Calls(driver, Rules(strict=True, learners_max=5))
             driver.parts.membership_changed = lambda: calls.check_waiting(0.0)
             replacing = Replacing(driver, calls)
-            clock = SimpleNamespace(time=count(1000).__next__)  # each second has its own ids
-            monkeypatch.setattr("quorate.consensus.replacing.time", clock)
+            clock = count(1000).__next__  # each second has its own ids
+            monkeypatch.setattr("quorate.wire.system.clock", SimpleNamespace(**vars(time) | {"time": clock}))
             storage = FakeStorage(tmp_path, [])
             with closing(storage):
                 storage.attach(asyncio.get_running_loop())

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -51,12 +51,7 @@ def test_the_newest_files_are_kept_after_the_clock_was_set_back(
         damage(tmp_path, f"{number}")
         quarantine.note_whole(tmp_path)
 
-    class Early:
-        @staticmethod
-        def now(_zone: object) -> datetime:
-            return datetime(2001, 1, 1, tzinfo=UTC)
-
-    monkeypatch.setattr(quarantine, "datetime", Early)
+    monkeypatch.setattr("quorate.wire.system.clock", SimpleNamespace(time=lambda: 1e9))
     damage(tmp_path, "newest")
     damage(tmp_path, "newer still")
     assert ["4", "newest", "newer still"] == kept(tmp_path)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from quorate.storage import compaction
 from quorate.storage.compaction import SLICE_RECORDS, STEP_RECORDS
+from quorate.wire import system
 from tests.storage.member import Member
 
 KEYS = 2000
@@ -33,7 +36,7 @@ def member(tmp_path: Path) -> Iterator[Member]:
 
 def test_a_slice_ends_when_its_time_is_over(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     times = iter(range(10**9))
-    monkeypatch.setattr(compaction, "perf_counter", lambda: next(times))
+    monkeypatch.setattr(system, "clock", SimpleNamespace(time=time.time, perf_counter=lambda: next(times)))
     asked: list[int] = []
     step = member.compaction._step
 
@@ -44,7 +47,7 @@ def test_a_slice_ends_when_its_time_is_over(member: Member, monkeypatch: pytest.
     monkeypatch.setattr(member.compaction, "_step", noted)
     member.compaction.advance()
     assert [STEP_RECORDS] == asked
-    monkeypatch.setattr(compaction, "perf_counter", lambda: 0.0)
+    monkeypatch.setattr(system, "clock", SimpleNamespace(time=time.time, perf_counter=lambda: 0.0))
     member.compaction.advance()
     assert SLICE_RECORDS == sum(asked[1:])
 

@@ -1,9 +1,12 @@
 """Background work: slices of equal length in time, and pauses between them."""
 
+import time
+from types import SimpleNamespace
+
 import pytest
 
-from quorate.storage import pacing
 from quorate.storage.pacing import PAUSE_SHARE, SLICE_SECONDS, Rest, next_size
+from quorate.wire import system
 
 
 def test_the_next_slice_is_as_large_as_its_time_allows() -> None:
@@ -15,7 +18,7 @@ def test_the_next_slice_is_as_large_as_its_time_allows() -> None:
 
 def test_a_long_slice_is_followed_by_a_longer_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 5.0
-    monkeypatch.setattr(pacing, "perf_counter", lambda: now)
+    monkeypatch.setattr(system, "clock", SimpleNamespace(time=time.time, perf_counter=lambda: now))
     rest = Rest()
     assert not rest.is_on
     rest.begin(0.25)

@@ -13,12 +13,11 @@ from typing import Any
 import pytest
 
 from quorate.node import logs
-from quorate.node.clock import SystemClock
 from quorate.proto import rpc_pb2
 from quorate.storage import corruption, mvcc, ranges, scrub, service
 from quorate.storage.service import Service
 from quorate.storage.state import State
-from quorate.wire import errors
+from quorate.wire import errors, system
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,
@@ -100,7 +99,7 @@ class Ring:
         )
         self.state = State(self.directory / "db", 2, 300_000, time.monotonic())
         self.endpoint = Endpoint(self.directory, Address(Part.STORAGE))
-        self.service = Service(self.state, self.endpoint, settings, SystemClock(), logs.named("storage"))
+        self.service = Service(self.state, self.endpoint, settings, system.clock, logs.named("storage"))
 
     def stop_storage(self) -> None:
         """Stop as in a crash: nothing more is written."""

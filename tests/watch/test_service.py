@@ -12,9 +12,9 @@ import pytest
 
 from quorate.api.calls.watches import Census, Interest, Response, Watches
 from quorate.node import logs
-from quorate.node.clock import SystemClock
 from quorate.proto import rpc_pb2
 from quorate.watch.service import Service
+from quorate.wire import system
 from quorate.wire.messages import EVENTS, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint
 from quorate.wire.watching import STORAGE_TO_WATCH_HELLO, WATCH_NEEDS, unpack_history_read
@@ -74,7 +74,7 @@ class Neighbours:
     def start_watch(self) -> None:
         self.watch_endpoint = Endpoint(self.run_directory, Address(Part.WATCH))
         settings = SimpleNamespace(api_workers=1)
-        self.service = Service(self.watch_endpoint, settings, SystemClock(), logs.named("watch"))
+        self.service = Service(self.watch_endpoint, settings, system.clock, logs.named("watch"))
 
     def restart_watch(self) -> None:
         self.watch_endpoint.close()

@@ -11,14 +11,12 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+import zmq
+
 from harness.simulation.whole.world import MS, Process, below, current
 
 HOP_MIN, HOPS = 5, 56  # time from process to process in microseconds: the minimum, and the number of different values
-POLLIN = EVENTS = 1  # ZeroMQ's values
-
-
-class Again(Exception):  # noqa: N818 - ZeroMQ's word
-    """The send would block."""
+POLLIN, EVENTS = int(zmq.POLLIN), zmq.EVENTS
 
 
 class Inbox:
@@ -55,7 +53,7 @@ class Inbox:
 
     def recv(self, _flags: int) -> bytes:
         if not self.frames:
-            raise Again
+            raise zmq.Again
         frame = self.frames.popleft()
         if self.senders:
             waiting, self.senders = self.senders, []
@@ -87,7 +85,7 @@ class Outbox:
 
     def send(self, frame: bytes, _flags: int) -> None:
         if len(self.frames) >= buses[0].frames_max:
-            raise Again
+            raise zmq.Again
         self.process.step()
         self.frames.append(frame)
         self.pump((HOP_MIN + below(self.process.rng, HOPS)) * buses[0].slowness)
@@ -145,24 +143,13 @@ class Monitor:
 
 
 class Context:
-    def __init__(self, io_threads: int = 1) -> None:
-        return
+    """Makes the sockets of one process."""
 
     def socket(self, kind: int) -> Inbox | Outbox:
-        return Inbox(current()) if kind == Zmq.PULL else Outbox(current())
+        return Inbox(current()) if kind == zmq.PULL else Outbox(current())
 
     def term(self) -> None:
         return
-
-
-class Zmq:
-    """The part of `zmq` that the services use."""
-
-    PUSH, PULL = 1, 2
-    SNDHWM = RCVHWM = LINGER = RECONNECT_IVL = RECONNECT_IVL_MAX = FD = EVENT_DISCONNECTED = 0
-    NOBLOCK, POLLIN, EVENTS = 1, POLLIN, EVENTS
-    Again = Again
-    Context = Context
 
 
 class Bus:

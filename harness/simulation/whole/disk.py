@@ -13,12 +13,12 @@ import os
 import random
 from collections.abc import Iterator
 from pathlib import PurePosixPath
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 
-from harness.simulation.whole import world as worlds
-from harness.simulation.whole.world import MS, current
+from harness.simulation.whole.world import current
 
 SECTOR = 512
+REAL_DIRECTORY = -3  # the descriptor for directories of databases, which are real and never lose a name
 
 
 class File:
@@ -163,6 +163,8 @@ class SimPath(PurePosixPath):
         disk_of(self).rename(str(self), str(target))
         return target
 
+    replace = rename
+
     def stat(self) -> SimpleNamespace:
         return SimpleNamespace(st_size=len(disk_of(self).files[str(self)].data))
 
@@ -172,7 +174,22 @@ class SimPath(PurePosixPath):
             if path.parent == self and fnmatch.fnmatchcase(path.name, pattern):
                 yield path
 
+    def iterdir(self) -> Iterator[SimPath]:
+        below = [SimPath(name) for name in disk_of(self).files if name.startswith(f"{self}/")]
+        yield from sorted({self / path.parts[len(self.parts)] for path in below})
+
+    def is_dir(self) -> bool:
+        return any(self.iterdir())
+
+    def is_symlink(self) -> bool:
+        return False
+
+    def rmdir(self) -> None:
+        assert not self.is_dir()
+
     def read_bytes(self) -> bytes:
+        if not self.exists():
+            raise FileNotFoundError(str(self))
         return bytes(disk_of(self).files[str(self)].data)
 
     def read_text(self, errors: str = "strict") -> str:
@@ -182,6 +199,9 @@ class SimPath(PurePosixPath):
         file = File()
         file.write(0, data)
         disk_of(self).link(str(self), file)
+
+    def write_text(self, text: str) -> None:
+        self.write_bytes(text.encode())
 
     def mkdir(self, mode: int = 0, parents: bool = False, exist_ok: bool = False) -> None:
         """Directories exist only as parts of names."""
@@ -196,28 +216,6 @@ def mount(disks: dict[str, Disk]) -> None:
     _disks.update(disks)
 
 
-class DirectoriesOs:
-    """The part of `os` that syncs directories. Directories of logs are simulated, those of databases are real."""
-
-    O_RDONLY, O_DIRECTORY, O_CLOEXEC = os.O_RDONLY, os.O_DIRECTORY, os.O_CLOEXEC
-
-    def __init__(self, simulated: Os) -> None:
-        self._simulated = simulated
-        self._of: dict[int, Os | ModuleType] = {}
-
-    def open(self, path: PurePosixPath, flags: int) -> int:
-        system = self._simulated if isinstance(path, SimPath) else os
-        descriptor = system.open(path, flags)  # type: ignore[arg-type]
-        self._of[descriptor] = system
-        return descriptor
-
-    def fsync(self, descriptor: int) -> None:
-        self._of[descriptor].fsync(descriptor)
-
-    def close(self, descriptor: int) -> None:
-        self._of.pop(descriptor).close(descriptor)
-
-
 def disk_of(path: PurePosixPath) -> Disk:
     return _disks[path.parts[1]]
 
@@ -225,26 +223,26 @@ def disk_of(path: PurePosixPath) -> Disk:
 class Os:
     """The part of `os` that the log uses."""
 
-    O_RDWR, O_RDONLY, O_WRONLY, O_CREAT, O_TRUNC, O_CLOEXEC, O_DIRECTORY = 2, 0, 1, 64, 512, 0, 1 << 16
-
     def __init__(self) -> None:
         self._open: dict[int, tuple[Disk, File | None, list[int]]] = {}
         self._next = 1000
 
     def open(self, path: SimPath, flags: int, mode: int = 0) -> int:
+        if not isinstance(path, SimPath):
+            return REAL_DIRECTORY
         disk = disk_of(path)
         self._next += 1
-        if flags & self.O_DIRECTORY:
+        if flags & os.O_DIRECTORY:
             self._open[self._next] = (disk, None, [0])
             return self._next
         name = str(path)
         if name not in disk.files:
-            if not flags & self.O_CREAT:
+            if not flags & os.O_CREAT:
                 raise FileNotFoundError(name)
             if disk.is_full:
                 raise full()
             disk.link(name, File())
-        elif flags & self.O_TRUNC:
+        elif flags & os.O_TRUNC:
             disk.files[name].truncate()
         self._open[self._next] = (disk, disk.files[name], [0])
         return self._next
@@ -283,6 +281,8 @@ class Os:
         return bytes(file.data[offset : offset + size])
 
     def fsync(self, descriptor: int) -> None:
+        if descriptor == REAL_DIRECTORY:
+            return
         process = current()
         process.step()
         disk, file, _ = self._open[descriptor]
@@ -308,15 +308,6 @@ class Os:
         if len(file.data) < offset + size:
             file.write(len(file.data), bytes(offset + size - len(file.data)))
 
-    def urandom(self, size: int) -> bytes:
-        return current().rng.randbytes(size)
-
-    def umask(self, mask: int) -> int:
-        return mask
-
-    def fsencode(self, path: PurePosixPath) -> bytes:
-        return str(path).encode()
-
     def is_synced(self, descriptor: int) -> bool:
         """Whether all data written to this file is durable."""
         file = self._open[descriptor][1]
@@ -330,75 +321,5 @@ def full() -> OSError:
 class Fcntl:
     """Locks always succeed, because each file has one process."""
 
-    LOCK_EX = LOCK_NB = 0
-
     def flock(self, descriptor: int, operation: int) -> None:
         return
-
-
-class Thread:
-    """Work on another thread: it runs a little later, or when another part waits for it."""
-
-    def __init__(self, target: object, name: str = "", daemon: bool = False, args: tuple[object, ...] = ()) -> None:
-        assert callable(target)
-        self._target = target
-        self._args = args
-        self._is_done = False
-
-    def start(self) -> None:
-        process = current()
-        process.soon(process.rng.randint(1, 20) * MS, self.join)
-
-    def is_alive(self) -> bool:
-        return not self._is_done
-
-    def join(self) -> None:
-        if not self._is_done:
-            self._is_done = True
-            self._target(*self._args)
-
-
-class Event:
-    """A flag."""
-
-    def __init__(self) -> None:
-        self._is_set = False
-
-    def set(self) -> None:
-        self._is_set = True
-
-    def is_set(self) -> bool:
-        return self._is_set
-
-    def wait(self, _timeout_s: float) -> bool:
-        return self._is_set
-
-
-class Threading:
-    """The part of `threading` that the services use."""
-
-    Thread = Thread
-    Event = Event
-
-
-class Time:
-    """The part of `time` that the services use."""
-
-    def monotonic(self) -> float:
-        return worlds.current().time()
-
-    time = monotonic
-
-    def perf_counter(self) -> float:
-        return 0.0
-
-    def time_ns(self) -> int:
-        return 0
-
-
-class TrueTime:
-    """Wall clocks without any difference."""
-
-    @staticmethod
-    def time() -> float:
-        return worlds.current().world.now / worlds.SECOND

@@ -1,74 +1,64 @@
-"""Replaces the operating system by the simulated one in the modules of the services, during a run."""
+"""The simulated operating system, which takes the place of `quorate.wire.system` during a run."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import Any
 
 from harness.simulation.whole import disk as disks
-from harness.simulation.whole.bus import Bus, Zmq, buses
-from harness.simulation.whole.lanes import Epolls, Sockets
-from harness.simulation.whole.loop import Asyncio, loops
-from harness.simulation.whole.rot import HealTime, Quarantine
-from harness.simulation.whole.threads import Executor, Select, StorageOs
-from quorate.api.calls import identities as callers
-from quorate.api.calls import recording, ring
-from quorate.consensus import calls, driver, healing, node, replacing, segments, snapshots, wal
+from harness.simulation.whole.bus import Bus, Context, buses
+from harness.simulation.whole.lanes import Epoll, Link
+from harness.simulation.whole.loop import Loop, loops
+from harness.simulation.whole.rot import Waits
+from harness.simulation.whole.threads import Executor, Poll, Threading, WakeUps
+from harness.simulation.whole.world import SECOND, current
 from quorate.consensus import retention as retention_module
-from quorate.node import directories
-from quorate.storage import background, commits, compaction, database, pacing, proposer, readers, scrub, service, vacuum
-from quorate.storage import snapshot as images
-from quorate.wire import express, sockets
+from quorate.consensus import snapshots, wal
+from quorate.storage import commits, compaction, database, service
+from quorate.wire import express
+from quorate.wire.system import replaced_by
 
 
 class System:
     """The simulated operating system of this run."""
 
     def __init__(self) -> None:
-        self.os = disks.Os()
-        self.time = disks.Time()
+        self.clock = Time()
+        self.disk = disks.Os()
+        self.file_locks = disks.Fcntl()
+        self.threads = Threading
+        self.thread_pool = Executor
+        self.wake_ups = WakeUps()
+        self.polls = SimpleNamespace(poll=Poll, epoll=Epoll)
+        self.sockets = SimpleNamespace(socket=Link)
+        self.zmq_context = Context
 
-    def replacements(self) -> list[tuple[object, str, object]]:
-        """(module, name, replacement)."""
-        time = self.time
-        return [
-            (sockets, "os", self.os),
-            (sockets, "zmq", Zmq),
-            (sockets, "select", Select),
-            (express, "socket", Sockets),
-            (express, "select", Epolls),
-            (wal, "os", self.os),
-            (wal, "time", time),
-            (segments, "os", self.os),
-            (directories, "os", disks.DirectoriesOs(self.os)),
-            (segments, "fcntl", disks.Fcntl()),
-            (segments, "threading", disks.Threading),
-            (healing, "time", HealTime()),
-            (healing, "quarantine", Quarantine),
-            (replacing, "time", time),
-            (driver, "time", time),
-            (node, "asyncio", Asyncio),
-            (node, "time", time),
-            (calls, "time", time),
-            (snapshots, "time", time),
-            (ring, "asyncio", Asyncio),
-            (callers, "time", disks.TrueTime),
-            (recording, "time", disks.TrueTime),
-            (service, "os", StorageOs()),
-            (service, "select", Select),
-            (database, "ThreadPoolExecutor", Executor),
-            (readers, "ThreadPoolExecutor", Executor),
-            (images, "time", time),
-            (compaction, "time", time.time),
-            (compaction, "perf_counter", time.perf_counter),
-            (vacuum, "perf_counter", time.perf_counter),
-            (pacing, "perf_counter", time.perf_counter),
-            (service, "perf_counter", time.perf_counter),
-            (background, "perf_counter", time.perf_counter),
-            (scrub, "threading", disks.Threading),
-            (proposer, "time", disks.TrueTime),
-        ]
+    def random_bytes(self, size: int) -> bytes:
+        return current().rng.randbytes(size)
+
+    def running_loop(self) -> Loop:
+        return loops[current()]
+
+
+class Time:
+    """The clocks of the running process. Wall clocks agree, and computing takes no time."""
+
+    def monotonic(self) -> float:
+        return current().time()
+
+    def time(self) -> float:
+        return current().world.now / SECOND
+
+    def time_ns(self) -> int:
+        return int(self.time() * 1e9)
+
+    def perf_counter(self) -> float:
+        return 0.0
+
+    def sleep(self, _seconds: float) -> None:
+        raise Waits
 
 
 # Constants of the services that a run may reduce, so that rare events happen often.
@@ -90,14 +80,15 @@ KNOBS: dict[str, object] = {
 def installed(knobs: dict[str, Any]) -> Iterator[System]:
     """Install the simulated system and replace some constants."""
     system = System()
-    places = system.replacements() + [(KNOBS[name], name, value) for name, value in knobs.items()]
+    places = [(KNOBS[name], name, value) for name, value in knobs.items()]
     before = [(module, name, getattr(module, name)) for module, name, _ in places]
     buses[:] = [Bus()]
     loops.clear()
     for module, name, value in places:
         setattr(module, name, value)
     try:
-        yield system
+        with replaced_by(system):
+            yield system
     finally:
         for module, name, value in before:
             setattr(module, name, value)

@@ -208,20 +208,6 @@ class Epoll:
         self.notify()
 
 
-class Epolls:
-    """The part of `select` that the lanes use."""
-
-    EPOLLIN, EPOLLOUT = EPOLLIN, EPOLLOUT
-    epoll = Epoll
-
-
-class Sockets:
-    """The part of `socket` that the lanes use."""
-
-    AF_UNIX = SOCK_STREAM = SOL_SOCKET = SO_SNDBUF = 1
-    socket = Link
-
-
 class Sometimes:
     """Replaces `express.IS_ON`. Only some lives of a process support lanes, as while the parts of another version are
     started one by one.

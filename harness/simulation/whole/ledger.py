@@ -106,7 +106,7 @@ class Ledger:
                 if log.base < index < before.doubtful:
                     demand(log.terms.get(index) == term, f"{node.name} forgot the durable entry {index} in a restart")
         self.logs[node.number] = log
-        system_os = node.cluster.system.os
+        system_os = node.cluster.system.disk
         append, reset = wal.append, wal.reset
 
         def appended(entries: Sequence[Entry], state: HardState) -> None:

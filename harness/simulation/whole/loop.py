@@ -7,7 +7,7 @@ from heapq import heappop, heappush
 from typing import Any
 
 from harness.simulation.whole.bus import buses
-from harness.simulation.whole.world import Process, current
+from harness.simulation.whole.world import Process
 
 RESOLUTION = 2e-6  # seconds; like asyncio, which also calls timers that are due within the clock's resolution
 
@@ -124,16 +124,6 @@ class Loop:
     def _call(handle: Handle) -> None:
         if not handle.is_cancelled:
             handle.callback(*handle.arguments)
-
-
-class Asyncio:
-    """The part of `asyncio` that the services use."""
-
-    @staticmethod
-    def get_running_loop() -> Loop:
-        loop = loops[current()]
-        assert loop is not None
-        return loop
 
 
 loops: dict[Process, Loop] = {}

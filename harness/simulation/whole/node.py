@@ -45,7 +45,7 @@ from quorate.storage.service import Service as Storage
 from quorate.storage.settings import lease_ttl_min
 from quorate.storage.state import State
 from quorate.watch.service import Service as Watch
-from quorate.wire import levels
+from quorate.wire import levels, system
 from quorate.wire.messages import Kind, Part
 from quorate.wire.sockets import Address, Endpoint
 
@@ -249,8 +249,7 @@ class StorageHost(TurnHost):
         self.state = State(path, lease_ttl_min(config.election_timeout), config.auth_token_ttl * 1000, process.time())
         self._guard_space(self.state)
         endpoint = Endpoint(config.run_path, Address(Part.STORAGE))
-        clock = _ProcessClock(process)
-        self.service = Storage(self.state, endpoint, config, clock, logs.named("storage"), is_anew=is_anew)
+        self.service = Storage(self.state, endpoint, config, system.clock, logs.named("storage"), is_anew=is_anew)
         node.cluster.ledger.watch_storage(node, self.service)
         self.serve(endpoint)
 
@@ -342,7 +341,7 @@ class WatchHost(TurnHost):
 
     def boot(self) -> None:
         endpoint = Endpoint(self.node.config.run_path, Address(Part.WATCH))
-        self.service = Watch(endpoint, self.node.config, _ProcessClock(self.process), logs.named("watch"))
+        self.service = Watch(endpoint, self.node.config, system.clock, logs.named("watch"))
         self.serve(endpoint)
 
     def turn(self, _is_quiet: bool) -> None:
@@ -543,11 +542,6 @@ class SimNode:
 def tells_loss(why: BaseException) -> bool:
     """True if a process ended because durable data is missing."""
     return isinstance(why, DamagedLog) or (isinstance(why, OperatorError) and any(word in str(why) for word in LOSS))
-
-
-class _ProcessClock:
-    def __init__(self, process: Process) -> None:
-        self.monotonic = process.time
 
 
 def _no_space() -> Exception:

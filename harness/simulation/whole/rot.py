@@ -12,14 +12,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from harness.simulation.whole.config import peer_url
-from harness.simulation.whole.disk import SimPath, disk_of
-from harness.simulation.whole.world import MS, SECOND, Process, current
+from harness.simulation.whole.world import MS, SECOND, Process
 from quorate.consensus import replacing
 from quorate.consensus.replacing import ANSWER_TIMEOUT_S, Claim, Grant, NotGranted
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Iterable
 
     from harness.simulation.whole.node import SimNode
 
@@ -28,31 +26,6 @@ HISTORY_KEPT = 64  # a bit may also flip this far behind the last byte that is n
 
 class Waits(Exception):  # noqa: N818 - it says what a process does
     """A process waits for others. It continues when it is started again."""
-
-
-class HealTime:
-    """The part of `time` that the healing code uses."""
-
-    def monotonic(self) -> float:
-        return current().time()
-
-    def sleep(self, _seconds: float) -> None:
-        raise Waits
-
-
-class Quarantine:
-    """Replaces `quarantine`: moves files to a neighbouring directory, durably."""
-
-    @staticmethod
-    def move_aside(directory: SimPath, paths: Iterable[SimPath]) -> SimPath:
-        disk = disk_of(directory)
-        place = directory / "quarantine" / str(len(disk.files))
-        for path in paths:
-            if path.exists():
-                path.rename(place / path.name)
-        current().step()
-        disk.sync_names()
-        return place
 
 
 class Asking:

@@ -1,4 +1,4 @@
-"""Threads and polls of the storage process. Work on a thread runs a little later, or when another part waits for it."""
+"""Threads and polls. Work on a thread runs a little later, or when another part waits for it."""
 
 from __future__ import annotations
 
@@ -67,10 +67,8 @@ class Executor:
         return
 
 
-class StorageOs:
+class WakeUps:
     """The part of `os` that the storage loop uses: a descriptor that wakes it."""
-
-    EFD_NONBLOCK = EFD_CLOEXEC = 0
 
     def eventfd(self, _initial: int, _flags: int) -> int:
         return -2
@@ -103,11 +101,49 @@ class Poll:
         return [] if process.is_quiet else [(-1, 1)]
 
 
-class Select:
-    """The part of `select` that storage and the local sockets use."""
+class Thread:
+    """Work on another thread: it runs a little later, or when another part waits for it."""
 
-    POLLIN = 1
-    poll = Poll
+    def __init__(self, target: object, name: str = "", daemon: bool = False, args: tuple[object, ...] = ()) -> None:
+        assert callable(target)
+        self._target = target
+        self._args = args
+        self._is_done = False
+
+    def start(self) -> None:
+        process = current()
+        process.soon(process.rng.randint(1, 20) * MS, self.join)
+
+    def is_alive(self) -> bool:
+        return not self._is_done
+
+    def join(self) -> None:
+        if not self._is_done:
+            self._is_done = True
+            self._target(*self._args)
+
+
+class Event:
+    """A flag."""
+
+    def __init__(self) -> None:
+        self._is_set = False
+
+    def set(self) -> None:
+        self._is_set = True
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def wait(self, _timeout_s: float) -> bool:
+        return self._is_set
+
+
+class Threading:
+    """The part of `threading` that the services use."""
+
+    Thread = Thread
+    Event = Event
 
 
 wake_ups: dict[Process, Callable[[], None]] = {}

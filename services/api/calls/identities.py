@@ -15,13 +15,12 @@ once in each eighth of the time to live. So a token never lives shorter than etc
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
 
 from quorate.api.calls.ring import Ring
-from quorate.wire import errors
+from quorate.wire import errors, system
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import UNJUDGED, AuthState, Caller
 from quorate.wire.messages import Kind, Op, Part
@@ -141,7 +140,7 @@ class Callers:
 
     def _verified(self, verifier: Verifier, token: str) -> Session:
         """The session of a JWT, which is verified once in JWT_CHECK_S."""
-        session = Session(verifier.verify(token, time.time()).pack())
+        session = Session(verifier.verify(token, system.clock.time()).pack())
         self._remember(token, session)
         return session
 

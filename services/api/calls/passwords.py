@@ -9,14 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-import os
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 
 import bcrypt
 
-from quorate.wire import errors
+from quorate.wire import errors, system
 from quorate.wire.errors import CallFailed
 
 PASSWORD_BYTES_MAX: Final = 72  # bcrypt ignores anything longer
@@ -32,9 +30,9 @@ class Passwords:
 
     def __init__(self, cost: int) -> None:
         self._cost = cost
-        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="bcrypt")
+        self._threads = system.thread_pool(THREADS, "bcrypt")
         self._waiting = 0
-        self._key = os.urandom(32)
+        self._key = system.random_bytes(32)
         self._verified: set[bytes] = set()
         self._verified_revision = 0
 

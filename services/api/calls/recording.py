@@ -5,12 +5,12 @@ The first member with this setting raises the level of the cluster, as soon as a
 
 from __future__ import annotations
 
-import time
 from typing import Final
 
 from quorate.api.calls.gate import Gate
 from quorate.api.calls.ring import Ring
 from quorate.node import logs
+from quorate.wire import system
 from quorate.wire.errors import CallFailed
 from quorate.wire.levels import WHO_AND_WHEN
 from quorate.wire.stamps import stamp
@@ -62,4 +62,4 @@ class Recording:
 
 
 def _now() -> bytes:
-    return stamp(time.time())
+    return stamp(system.clock.time())

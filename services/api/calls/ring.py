@@ -21,7 +21,7 @@ from quorate.api.calls.faults import answer_error, answer_fault, answer_in_parts
 from quorate.api.calls.lanes import Lane, Waiting
 from quorate.api.calls.protocols import Done, takes_parts
 from quorate.node import logs
-from quorate.wire import errors, messages
+from quorate.wire import errors, messages, system
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import ClusterOp, Kind, Part, Role
 from quorate.wire.sockets import Address, Channel, Endpoint
@@ -59,7 +59,7 @@ class Ring:
         self._slow_told = 0  # number of the last chunk that was logged
         self._endpoint = endpoint
         self.run_directory = endpoint.run_directory
-        self._loop = asyncio.get_running_loop()
+        self._loop = system.running_loop()
         self.election_timeout_s = election_timeout_s
         self._timeout_s = request_timeout_s + 2 * election_timeout_s
         self._numbers = count(1)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Final
 
@@ -12,7 +11,7 @@ from quorate.api.calls.gate import Gate
 from quorate.api.calls.lanes import Lane
 from quorate.api.calls.protocols import Failed, awaited
 from quorate.api.calls.ring import Ring
-from quorate.wire import errors, v2
+from quorate.wire import errors, system, v2
 from quorate.wire.errors import CallFailed
 from quorate.wire.levels import V2_STORE
 from quorate.wire.messages import Op
@@ -40,7 +39,7 @@ class V2Store:
             raise v2.V2Error(v2.Ecode.INVALID_FIELD, b"a key has at most %d parts" % (DEPTH_MAX - 1))
         ring = self._ring
         lane = {v2.Method.GET: ring.local, v2.Method.QGET: ring.reads}.get(request.method, ring.writes)
-        return v2.unpack_answer(await self._ask(lane, Op.V2, request._replace(time_ns=time.time_ns()).pack()))
+        return v2.unpack_answer(await self._ask(lane, Op.V2, request._replace(time_ns=system.clock.time_ns()).pack()))
 
     async def wait(self, wait: v2.Wait) -> v2.Event:
         """The next event that the client waits for. Without a `start_index`, the index of the store at once.

@@ -9,6 +9,7 @@ from typing import Any
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import system
 
 
 class ThisMember:
@@ -16,7 +17,7 @@ class ThisMember:
 
     def __init__(self, ring: Ring, node: ThisNode, name: str) -> None:
         self.name = name
-        self.started_at = datetime.now(UTC)
+        self.started_at = datetime.fromtimestamp(system.clock.time(), UTC)
         self._ring = ring
         self._node = node
 
