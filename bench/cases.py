@@ -91,9 +91,8 @@ def list_key(number: int) -> bytes:
     return b"%b%0*d" % (LIST_PREFIX, 32 - len(LIST_PREFIX), number)
 
 
-def preload(node: servers.Node, keys: int) -> None:
-    """Put keys with 256-byte values, many in each transaction."""
-    value = bytes(range(256))
+def preload(node: servers.Node, keys: int, value: bytes = bytes(range(256))) -> None:
+    """Put keys, many in each transaction."""
     txns = (
         messages.txn_puts([(list_key(n), value) for n in range(first, min(first + PUTS_PER_TXN, keys))])
         for first in range(0, keys, PUTS_PER_TXN)

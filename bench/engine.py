@@ -151,10 +151,13 @@ class Engine:
                 raise http2.ProtocolError(f"no answer for {STALL_S} s: {self._errors()[1]}")
         return Outcome(latencies, (now - measured_from) / 1e9, completed, *self._errors())
 
-    def open_loop(self, streams: int, rate: float, seconds: float, warmup: float) -> Outcome:
+    def open_loop(
+        self, streams: int, rate: float, seconds: float, warmup: float, is_over: Callable[[], bool] = bool
+    ) -> Outcome:
         """Send at a fixed rate, independent of the answers. Latency counts from the time at which a call was due.
 
         At most `streams` calls are open on a connection. Further calls wait, and this time is part of their latency.
+        `is_over` ends the run early.
         """
         clock = time.perf_counter_ns
         begin = clock()
@@ -165,7 +168,7 @@ class Engine:
         completed = issued = 0
         idle = deque(channel for _ in range(streams) for channel in self.channels)
         now = begin
-        while now < stop_at:
+        while now < stop_at and not is_over():
             while idle and (due := begin + int(issued * interval)) <= now:
                 self._issue(idle.popleft(), 1, due)
                 issued += 1

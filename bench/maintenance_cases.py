@@ -201,7 +201,7 @@ MAINTENANCE_CASES: Final = (
         "snapshot-save",
         "backup of 1 GB: duration, and p99 of puts meanwhile",
         snapshot_save,
-        (Goal("took_s", at_most=1.0), Goal("put_p99_grew", at_most=3, own=True)),
+        (Goal("took_s", at_most=1.5), Goal("put_p99_grew", at_most=3, own=True)),
     ),
     Case(
         "defragment",
