@@ -46,7 +46,7 @@ def begin(database: Path, target: str, members: bytes, note_damage: Callable[[st
     """
     import subprocess  # late, because it costs memory and backups are rare
 
-    program = ["nice", "-n", str(NICENESS), sys.executable, "-m", __name__]
+    program = ["nice", "-n", str(NICENESS), sys.executable, "-P", "-m", __name__]
     try:
         process = subprocess.Popen(
             [*program, str(database), target, members.hex()],
