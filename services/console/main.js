@@ -183,7 +183,7 @@ function Search({ input }) {
           ? t("noHits")
           : found.complete || found.hits.length >= 50
             ? t("hitCount", { n: found.hits.length })
-            : t("searched", { n: number(found.searched), total: number(found.total) })}</p>
+            : where === "values" ? t("loading") : t("searched", { n: number(found.searched), total: number(found.total) })}</p>
     </div>`}
   </search>`;
 }

@@ -56,7 +56,7 @@ class Differences:
         where, keys = key_condition(self._view)
         bounds = (self.revision + 1 << MAIN_SHIFT, self._last + 1 << MAIN_SHIFT)
         size = 0
-        with time_limited(self._path, 0) as connection:
+        with time_limited(self._path, answer) as connection:
             moment_at = moments.lookup(connection)
             rows = connection.execute(_CHANGED.format(where=where), (*bounds, *keys, limit + 1)).fetchall()
             if len(rows) > limit:

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import sqlite3
+from contextlib import closing
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from google.protobuf.message import DecodeError
+
 from quorate.proto import explore_pb2 as explore
+from quorate.storage import schema
 from quorate.storage.exploring import View, end_of
-from quorate.storage.timed_queries import time_limited
+from quorate.storage.records import parsed
+from quorate.storage.timed_queries import deadline
+from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 from quorate.wire.ranges import OPEN_END
 
@@ -19,16 +25,18 @@ if TYPE_CHECKING:
 
 SLICE_KEYS: Final = 8000  # half a millisecond of the main thread
 HITS_MAX: Final = 1000
+PIECE_RECORDS: Final = 2000  # of a search in values, between two checks of the clock
+_LOWEST: Final = "SELECT id FROM history WHERE id < ? ORDER BY id DESC LIMIT 1 OFFSET ?"
+_CANDIDATES: Final = (
+    "SELECT id, key, kv FROM history WHERE id >= ? AND id < ? AND id & 1 = 0 AND {where} ORDER BY id DESC"
+)
 
 
 def answer(store: Store, readable: IntervalSet, question: explore.Find) -> bytes:
     """The keys among the next SLICE_KEYS that contain every word. Case matters only if a word has a capital letter."""
     view = View.of(readable, question.prefix, end_of(question.prefix))
-    found = explore.Answer(revision=store.revision, partial=view.is_partial)
+    found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
     limit = min(question.limit or HITS_MAX, HITS_MAX)
-    for first, end in view.parts:
-        low, high = store.index.span(first, OPEN_END if end is None else end)
-        found.total += high - low
     words = list(question.words)
     folds = all(word == word.lower() for word in words)
     newest = store.index.newest
@@ -63,38 +71,57 @@ def _hits(keys: list[bytes], words: list[bytes], folds: bool) -> list[bytes]:
 
 
 def search_values(store: Store, readable: IntervalSet, question: explore.FindValues) -> Deferred:
-    """The keys whose current value contains every word, the latest change first."""
+    """The keys whose current value contains every word, the latest change first.
+
+    When the time or the limit is reached, `next` names the record below which the search continues.
+    """
     from quorate.storage.reads import Deferred
     from quorate.storage.scans import Task
 
     view = View.of(readable, question.prefix, end_of(question.prefix))
     newest = store.index.newest
-    below = question.below or (store.revision + 1 << MAIN_SHIFT)
-    found = explore.Answer(revision=store.revision, partial=view.is_partial, total=len(store.index.live))
+    first_below = question.below or (store.revision + 1 << MAIN_SHIFT)
+    found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
     limit = min(question.limit or HITS_MAX, HITS_MAX)
     where, keys = key_condition(view)
     words = list(question.words)
-    matches = " AND instr(substr(kv, length(key)), ?)" * len(words)
-    statement = f"SELECT id, key FROM history WHERE id < ? AND id & 1 = 0 AND {where}{matches} ORDER BY id DESC"  # noqa: S608
+    # SQLite finds candidates: it also sees the end of the key and the revisions, which precede the value.
+    statement = _CANDIDATES.format(where=where + " AND instr(substr(kv, length(key)), ?)" * len(words))
+
+    def search_piece(connection: sqlite3.Connection, below: int) -> int:
+        """Returns the last record that was searched, 0 at the end."""
+        (lowest,) = connection.execute(_LOWEST, (below, PIECE_RECORDS - 1)).fetchone() or (0,)
+        for record, key, blob in connection.execute(statement, (lowest, below, *keys, *words)):
+            if newest.get(key) == record and _has_words(blob, words):
+                found.children.add(path=key, keys=1, mod_revision=record >> MAIN_SHIFT)
+                if len(found.children) >= limit:
+                    return int(record)
+        return int(lowest)
 
     def work() -> bytes:
-        with time_limited(store.database.path, question.time_ms) as connection:
-            last = below
-            try:
-                for record, key in connection.execute(statement, (below, *keys, *words)):
-                    last = record
-                    if newest.get(key) == record:
-                        found.children.add(path=key, keys=1, mod_revision=record >> MAIN_SHIFT)
-                    if len(found.children) >= limit:
-                        found.next = b"%d" % last
-                        break
-            except sqlite3.OperationalError as error:
-                if error.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
-                    raise
-                found.interrupted = True
+        ends_at = deadline(question.time_ms)
+        with closing(schema.open_reader(store.database.path)) as connection:
+            below = search_piece(connection, first_below)
+            while below and len(found.children) < limit and system.clock.monotonic() < ends_at:
+                below = search_piece(connection, below)
+        found.next = b"%d" % below if below else b""
         return found.SerializeToString()
 
     return Deferred(Task(max(0, store.compact_revision), work))
+
+
+def _has_words(blob: bytes, words: list[bytes]) -> bool:
+    try:
+        value = parsed(blob).value
+    except DecodeError as error:
+        raise schema.DamagedDatabase(f"the database is damaged: {error}") from error
+    return all(word in value for word in words)
+
+
+def _count(store: Store, view: View) -> int:
+    """The number of keys that a view shows."""
+    spans = (store.index.span(first, OPEN_END if end is None else end) for first, end in view.parts)
+    return sum(high - low for low, high in spans)
 
 
 def key_condition(view: View) -> tuple[str, list[bytes]]:

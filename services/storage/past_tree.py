@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from quorate.storage.mvcc import Store
     from quorate.storage.permissions import IntervalSet
 
-REVISIONS_MAX: Final = 5000  # between the revision and the present: a few milliseconds of the main thread
+CHANGES_MAX: Final = 5000  # between the revision and the present: a few milliseconds of the main thread
 
 
 class Keys:
@@ -76,7 +76,7 @@ def answer(store: Store, readable: IntervalSet, question: explore.PastTree) -> b
     revision = store.check_revision(question.revision)
     view = View.of(readable, tree.prefix, end_of(tree.prefix))
     found = explore.Answer(revision=revision, compact_revision=store.compact_revision, partial=view.is_partial)
-    if store.revision - revision > REVISIONS_MAX:
+    if _is_too_old(store, revision):
         found.interrupted = True
         return found.SerializeToString()
     keys = Keys(store, revision)
@@ -87,6 +87,14 @@ def answer(store: Store, readable: IntervalSet, question: explore.PastTree) -> b
             continue
         _walk(keys, (max(first, tree.start), end), tree, found, limit)
     return found.SerializeToString()
+
+
+def _is_too_old(store: Store, revision: int) -> bool:
+    """Whether there were too many changes since. One revision may have any number of them."""
+    if store.revision - revision > CHANGES_MAX:
+        return True
+    beyond = "SELECT 1 FROM history WHERE id >= ? ORDER BY id LIMIT 1 OFFSET ?"
+    return bool(store.database.connection.execute(beyond, (revision + 1 << MAIN_SHIFT, CHANGES_MAX)).fetchall())
 
 
 def _walk(keys: Keys, part: Interval, tree: explore.Tree, found: explore.Answer, limit: int) -> None:

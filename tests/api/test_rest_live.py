@@ -184,6 +184,21 @@ def test_an_event_stream_starts_with_existing_keys_and_can_be_resumed(rest: Rest
     assert events == [(True, "sse/b"), (False, "sse/c"), (True, "sse/d")]
 
 
+def test_a_stream_from_now_on_begins_with_the_revision_to_resume_from(rest):
+    revision = rest.put("early/a", "1")
+    with rest.client.stream("GET", "/watch?prefix=early/", headers={"Accept": "text/event-stream"}) as stream:
+        rest.put("early/b", "2")
+        assert f"id: {revision}" == next(line for line in stream.iter_lines() if line.startswith("id: "))
+
+
+def test_a_cursor_of_another_search_is_refused(rest):
+    for key in ("cursor/a", "cursor/b"):
+        rest.put(key, "1")
+    cursor = rest.get("/search", q="cursor/", limit=1)["next"]
+    refused = rest.client.get("/search", params={"q": "1", "in": "values", "cursor": cursor})
+    assert (400, True) == (refused.status_code, "cursor is not from a search in values" in refused.text)
+
+
 def test_a_merge_patch_changes_a_part_of_a_value(rest: Rest) -> None:
     rest.put("patch", '{"a": 1, "b": {"c": 2, "d": 3}}')
     rest.client.patch("/keys/patch", json={"a": None, "b": {"c": 4}})

@@ -127,7 +127,7 @@ def test_a_tree_of_a_recent_revision_is_the_tree_of_that_time(seed: int, member:
 
 
 def test_a_tree_of_a_distant_revision_is_left_to_others(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(past_tree, "REVISIONS_MAX", 3)
+    monkeypatch.setattr(past_tree, "CHANGES_MAX", 3)
     for _ in range(5):
         member.put(b"a")
     question = explore.Tree(delimiter=b"/")
@@ -156,6 +156,33 @@ def test_values_are_searched_in_their_present_versions(member: Member) -> None:
     member.put(b"a", b"http://new")
     answer = ask(member, find_values=explore.FindValues(words=[b"http", b"old"]))
     assert [child.path for child in answer.children] == [b"b"]
+
+
+def test_a_search_in_values_ignores_names_and_revisions(member):
+    member.put(b"app/db", b"postgres")
+    member.put(b"app/url", b"db.example")
+    assert [b"app/url"] == [each.path for each in ask(member, find_values=explore.FindValues(words=[b"db"])).children]
+    assert not ask(member, find_values=explore.FindValues(words=[b'"'])).children  # the tag of a field
+
+
+def test_a_search_in_values_continues_where_its_time_ended(member, monkeypatch):
+    monkeypatch.setattr("quorate.storage.finding.PIECE_RECORDS", 3)
+    monkeypatch.setattr("quorate.storage.finding.deadline", lambda _time_ms: 0.0)
+    for number in range(10):
+        member.put(b"%d" % number, b"hay" if number in (4, 5, 6) else b"needle")
+    pages, below = [], 0
+    while below or not pages:
+        answer = ask(member, find_values=explore.FindValues(words=[b"needle"], below=below))
+        pages.append(b"".join(each.path for each in answer.children))
+        below = int(answer.next or 0)
+    assert [b"987", b"", b"321", b"0"] == pages
+
+
+def test_a_search_in_values_counts_only_readable_keys(member):
+    for key in (b"a/1", b"b/1", b"c/1"):
+        member.put(key)
+    identity = grant(member, "alice", b"b/", b"b0")
+    assert 1 == ask(member, identity, find_values=explore.FindValues(words=[b"x"])).total
 
 
 def test_history_is_newest_first_with_deletions(member: Member) -> None:
@@ -206,7 +233,9 @@ def test_differences_equal_those_of_two_readings(member: Member) -> None:
         assert found == wanted, (seed, since, until)
 
 
-def test_usage_separates_current_versions_from_history(member: Member) -> None:
+@pytest.mark.parametrize("piece", [1, 2, 100])
+def test_usage_separates_current_versions_from_history(member, monkeypatch, piece):
+    monkeypatch.setattr("quorate.storage.usage.PIECE", piece)
     for _ in range(3):
         member.put(b"a/1", b"x" * 100)
     member.put(b"b", b"x" * 100)
@@ -220,6 +249,30 @@ def test_usage_separates_current_versions_from_history(member: Member) -> None:
     assert sizes[b"b"][1] == 0
     below = ask(member, usage=explore.Usage(prefix=b"a/", delimiter=b"/"))
     assert [each.path for each in below.children] == [b"a/1"]
+
+
+def test_usage_of_a_small_store_is_not_reused_for_minutes(member):
+    member.put(b"a")
+    ask(member, usage=explore.Usage())
+    member.put(b"b")
+    member.applier.now += 200
+    assert [b"a", b"b"] == [each.path for each in ask(member, usage=explore.Usage()).children]
+
+
+def test_a_difference_that_takes_too_long_is_interrupted_and_ends_no_process(member, monkeypatch):
+    monkeypatch.setattr("quorate.storage.timed_queries.STEPS", 1)
+    monkeypatch.setattr("quorate.storage.timed_queries.deadline", lambda _time_ms: 0.0)
+    member.put(b"a")
+    assert ask(member, differences=explore.Differences(prefix=True, since=1)).interrupted
+
+
+def test_one_revision_with_many_changes_is_not_rewound_on_the_main_thread(member, monkeypatch):
+    monkeypatch.setattr(past_tree, "CHANGES_MAX", 3)
+    for number in range(5):
+        member.put(b"a/%d" % number)
+    member.delete(b"a/", range_end=b"a0")
+    member.state.commit()
+    assert ask(member, past_tree=explore.PastTree(revision=6)).interrupted
 
 
 def test_hot_keys_are_the_most_written_recent_ones(member: Member) -> None:

@@ -102,7 +102,7 @@ class Share(Model):
 
 
 class Usage(Model):
-    """The space of each folder, the largest first. Answers are cached for five minutes."""
+    """The space of each folder, the largest first. On a large store, an answer is reused for up to five minutes."""
 
     revision: int = Field(description="Revision of the figures.")
     partial: bool = Field(description=PARTIAL)
@@ -227,6 +227,8 @@ async def _search_keys(
 async def _search_values(
     store: Store, words: list[bytes], prefix: bytes, limit: int, seconds: float, start: bytes
 ) -> Hits:
+    if start and not (start.isdigit() and len(start) <= 19 and int(start) < 2**63):
+        raise Failed(Code.INVALID_ARGUMENT, "cursor is not from a search in values: use `next` of the last answer")
     question = explore.FindValues(
         prefix=prefix, words=words, limit=limit, time_ms=int(seconds * 1000), below=int(start or b"0")
     )

@@ -19,6 +19,7 @@ class Watcher:
     """`async with Watcher(store, request) as watcher: response = await watcher.next(timeout_s)`."""
 
     def __init__(self, store: Store, create: rpc.WatchCreateRequest) -> None:
+        self.since = create.start_revision - 1  # once it is registered: changes after this revision follow
         self._store = store
         self._create = create
         self._stream: CallStream | None = None
@@ -41,6 +42,8 @@ class Watcher:
                 raise Failed(errors.TIMEOUT.code, errors.TIMEOUT.text)
             if response.canceled:
                 raise ended(response)
+            if not self._create.start_revision:
+                self.since = response.header.revision
         except BaseException:
             await self.__aexit__(None, None, None)
             raise

@@ -95,7 +95,7 @@ class Store:
         """One query to the explorer, named by its kind."""
         question = explore.Question(**kind)  # type: ignore[arg-type]  # one of its fields
         try:
-            return await self.services.explorer.ask(question, self.metadata, self.deadline_s, way)
+            answer = await self.services.explorer.ask(question, self.metadata, self.deadline_s, way)
         except Failed as failed:
             if failed.message == errors.UNKNOWN_METHOD.text:
                 detail = (
@@ -106,6 +106,10 @@ class Store:
             if failed.message == errors.COMPACTED.text:
                 raise await self.compacted() from None
             raise
+        if answer.interrupted and kind.keys() & {"differences", "hot"}:  # a part of these would be misleading
+            detail = "the answer needs too much time or disk space: ask for fewer revisions or a longer prefix"
+            raise Problem(503, "too-much", detail, Code.UNAVAILABLE)
+        return answer
 
     async def compacted(self) -> Problem:
         """The error for a request whose revision was compacted."""

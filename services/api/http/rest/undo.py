@@ -19,6 +19,7 @@ from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.errors import Code
 
 KEYS_MAX: Final = 10_000  # restored by one request
+MEBIBYTES_MAX: Final = 256  # of their old and new values, which are in memory together
 
 router = api_router("Explore")
 
@@ -108,12 +109,14 @@ async def _changes(store: Store, wanted: Undo, since: int) -> tuple[list[explore
         key=key or prefix or b"", prefix=key is None, since=since, until=wanted.revision or 0, values=True
     )
     found: list[explore.Difference] = []
+    size = 0
     while True:
         answer = await store.explore(differences=question)
         found += answer.differences
         question.until = question.until or answer.revision
-        if len(found) > KEYS_MAX:
-            detail = f"more than {KEYS_MAX} keys differ: restore a longer prefix"
+        size += answer.ByteSize()
+        if len(found) > KEYS_MAX or size > MEBIBYTES_MAX << 20:
+            detail = f"more than {KEYS_MAX} keys or {MEBIBYTES_MAX} MiB differ: restore a longer prefix"
             raise Refusal(400, "too-many-keys", detail, Code.INVALID_ARGUMENT)
         if not answer.next:
             return found, question.until
@@ -134,11 +137,12 @@ def _batches(changes: list[explore.Difference], size: int) -> list[list[explore.
     batches: list[list[explore.Difference]] = []
     room = 0
     for each in changes:
-        if not batches or len(batches[-1]) >= size or room < each.before.size:
+        cost = each.before.size + 2 * len(each.key)  # the key is compared and written
+        if not batches or len(batches[-1]) >= size or room < cost:
             batches.append([])
             room = TXN_BYTES_MAX
         batches[-1].append(each)
-        room -= each.before.size + len(each.key)
+        room -= cost
     return batches
 
 

@@ -128,6 +128,8 @@ class Following:
         async with Watcher(self._store, self._request(since)) as watcher:
             if not is_welcome:
                 yield HELLO
+            if since is None:  # else a client that is disconnected before the first change could not resume
+                yield {"type": "progress", "revision": watcher.since}
             while True:
                 response = await watcher.next(PROGRESS_S)
                 if response is None:
@@ -145,21 +147,19 @@ class Following:
             return found[:-1], found[-1]["revision"]
         async with Watcher(self._store, self._request(since)) as watcher:
             ends_at = time.monotonic() + wait_s
-            revision = since or 0
             while True:
                 response = await watcher.next(max(0.0, ends_at - time.monotonic()))
                 if response is None:
                     watcher.ask_progress()
                     response = await watcher.next(ANSWER_S)
                     if response is None:
-                        return [], revision
+                        return [], watcher.since
                 events = await self._told(response)
                 changes = [event for event in events if event["type"] != "progress"]
                 if changes:
                     return changes, changes[-1]["revision"]
                 if events:
                     return [], events[-1]["revision"]
-                revision = revision or response.header.revision
 
     def _request(self, since: int | None) -> rpc.WatchCreateRequest:
         return rpc.WatchCreateRequest(
