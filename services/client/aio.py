@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Final, Self
 
 from quorate.client import election
 from quorate.client import history as past
+from quorate.client.attempts import FOREVER
 from quorate.client.connection import Connection
 from quorate.client.election import AsyncElection
 from quorate.client.endpoints import ChannelOptions, parse_all
+from quorate.client.errors import LateError
 from quorate.client.everyday import AsyncEveryday
 from quorate.client.history import Version
 from quorate.client.lease import AsyncLease, Granting
@@ -144,12 +147,12 @@ class AsyncClient(AsyncEveryday):
 
     async def history(self, key: Key, *, limit: int = past.LIMIT, timeout_s: float | None = None) -> list[Version]:
         """The last versions of a key that are not compacted, oldest first; deletions have the value None."""
-        async with asyncio.timeout(timeout_s):
+        async with self._within(timeout_s):
             return await past.history(self, key, limit)
 
     async def undo(self, key: Key, *, timeout_s: float | None = None) -> bytes | None:
         """Restore the value that a key had before its last change. Returns that value, None if the key was absent."""
-        async with asyncio.timeout(timeout_s):
+        async with self._within(timeout_s):
             return await past.undo(self, key)
 
     async def restore(self, prefix: Key, revision: int, *, timeout_s: float | None = None) -> int:
@@ -159,5 +162,17 @@ class AsyncClient(AsyncEveryday):
         CompactedError if the revision was compacted. A cluster accepts 128 changes at once, or the number in
         --max-txn-ops.
         """
-        async with asyncio.timeout(timeout_s):
+        async with self._within(timeout_s):
             return await past.restore(self, prefix, revision)
+
+    @asynccontextmanager
+    async def _within(self, timeout_s: float | None) -> AsyncIterator[None]:
+        """Limit several calls together; None means the client's default limit."""
+        deadline = self.connection.deadline(timeout_s)
+        try:
+            async with asyncio.timeout(None if deadline == FOREVER else deadline - time.monotonic()) as limit:
+                yield
+        except TimeoutError:
+            if limit.expired():
+                raise LateError(["the earlier versions were not read or restored in time"]) from None
+            raise

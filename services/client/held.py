@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Self, TypeVar
@@ -40,6 +40,7 @@ class Watch(Bound):
     def __iter__(self) -> Iterator[WatchResponse]:
         if self._portal.is_closed:
             raise ClosedError
+        self._check_process()
         with suppress(ClosedError):  # closing the client ends its watches
             yield from self._portal.iterate(self._watch)
 
@@ -83,26 +84,39 @@ class View(Mapping[str, bytes], Bound):
         self._wake()
 
     def __getitem__(self, key: str) -> bytes:
+        self._check_process()
         return self._view[key]
 
     def __iter__(self) -> Iterator[str]:
+        self._check_process()
         return iter(self._view)
 
     def __len__(self) -> int:
+        self._check_process()
         return len(self._view)
 
     @property
     def revision(self) -> int:
         """The view includes all changes up to this revision."""
+        self._check_process()
         return self._view.revision
 
     def kv(self, key: str) -> KeyValue | None:
         """The whole pair, with its revisions and lease; None if the key does not exist."""
+        self._check_process()
         return self._view.kv(key)
 
     def snapshot(self) -> dict[str, bytes]:
-        """Copy all current values to a dictionary."""
-        return self._view.snapshot()
+        """Copy all values of one revision to a dictionary."""
+        return self._run(_snapshot(self._view))
+
+    def items(self) -> ItemsView[str, bytes]:
+        """The pairs of a `snapshot`."""
+        return self.snapshot().items()
+
+    def values(self) -> ValuesView[bytes]:
+        """The values of a `snapshot`."""
+        return self.snapshot().values()
 
     def on_change(self, callback: Callable[[Change], T]) -> Callable[[Change], T]:
         """Call a function with every later change, in order; usable as a decorator.
@@ -116,6 +130,7 @@ class View(Mapping[str, bytes], Bound):
 
     def wait_until(self, condition: Callable[[Self], T], timeout_s: float | None = None) -> T:
         """The first true result of `condition(view)`, checked now and after every change; LateError after the time."""
+        self._check_process()
         deadline = None if timeout_s is None else time.monotonic() + timeout_s
         while True:
             seen = self._wakings
@@ -231,6 +246,11 @@ def _elsewhere(threads: ThreadPoolExecutor, callback: Callable[[Change], object]
             threads.submit(call, change)
 
     return submit
+
+
+async def _snapshot(view: AsyncView) -> dict[str, bytes]:
+    """Runs in the event loop, and therefore never between two changes of one transaction."""
+    return view.snapshot()
 
 
 async def _wait_lost(lease: AsyncLease) -> None:

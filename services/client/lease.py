@@ -59,6 +59,8 @@ class AsyncLease:
         self.lease_id = lease_id
         self.ttl_s = ttl_s  # as granted
         self.lost = asyncio.Event()
+        self.held: dict[bytes, int] = {}  # create revisions of the locks and leaderships on this lease, by key
+        self.leaving: dict[bytes, asyncio.Task[None]] = {}  # running deletions of places that were given up
         self._connection = connection
         self._valid_until = now() + ttl_s
         self._renewing = asyncio.create_task(self._renew())

@@ -41,7 +41,7 @@ class Portal:
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine and return its result. An interrupted wait cancels it."""
         try:
-            loop = self._started()
+            loop = self.started()
         except BaseException:
             coroutine.close()  # else Python warns that it was never awaited
             raise
@@ -65,7 +65,10 @@ class Portal:
                 except StopAsyncIteration:
                     return
         finally:
-            if not self.is_closed:  # an iterator may be garbage-collected after its client was closed
+            # The garbage collector may end an iterator at any time, also in the loop's thread, which must not wait.
+            if threading.current_thread() is self._thread and self.loop is not None:
+                asyncio.run_coroutine_threadsafe(_close(items), self.loop)
+            elif not self.is_closed:
                 self.run(_close(items))
 
     def close(self) -> None:
@@ -88,7 +91,8 @@ class Portal:
         self._starting = threading.Lock()  # a thread that does not exist in the child may hold the old lock
         self.loop = self._thread = None
 
-    def _started(self) -> asyncio.AbstractEventLoop:
+    def started(self) -> asyncio.AbstractEventLoop:
+        """The running loop; ClosedError after `close`."""
         with self._starting:
             if self.is_closed:
                 raise ClosedError
@@ -107,11 +111,18 @@ class Bound:
         self._loop = portal.loop
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        self._loop = self._loop or self._portal.loop
-        if self._loop is not self._portal.loop:
+        try:
+            self._check_process()
+        except (ForkedError, ClosedError):
             coroutine.close()
-            raise ForkedError
+            raise
         return self._portal.run(coroutine)
+
+    def _check_process(self) -> None:
+        """Raise ForkedError in a child of the process that first used this object."""
+        self._loop = self._loop or self._portal.loop or self._portal.started()
+        if self._loop is not self._portal.loop:
+            raise ForkedError
 
 
 async def _next(items: AsyncIterator[T]) -> T:

@@ -67,7 +67,8 @@ class Copy:
                 self.kvs[key] = event.kv
             value = None if is_gone else event.kv.value
             changes.append(Change(key, value, old.value if old else None, event.kv.mod_revision))
-        self.revision = max(self.revision, revision)
+        # While a watcher catches up, the revision of a response is ahead of its events.
+        self.revision = max(self.revision, changes[-1].revision if changes else revision)
         return changes
 
 

@@ -9,7 +9,7 @@ the place is still held, even if the writer has not noticed a loss.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -26,6 +26,7 @@ from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proto.rpc_pb2 import Compare, RangeRequest
 
 EXPIRED_TEXT: Final = "mutex: session is expired"
+LEAVING_S: Final = 1.0  # a failed attempt waits so long for the deletion of its place, which then goes on alone
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,17 +76,41 @@ class Queue:
             raise LateError([f"{as_text(self.prefix[:-1])} is held by somebody else"]) from None
 
     async def _enter(self, value: bytes) -> Hold:
-        hold, is_first, kept = await self._stand(value)
-        if kept is not None and kept != value:
-            await self.update(hold, value)
-        if is_first:
-            return hold
+        lease = self._lease
+        while (leaving := lease.leaving.get(self.key)) is not None:  # it would delete the key of this attempt
+            await asyncio.wait((leaving,))
+        standing = asyncio.create_task(self._stand(value))
         try:
-            return await self._wait(hold)
-        except BaseException:
-            with suppress(EtcdError):
-                await asyncio.shield(self.leave(hold))
+            hold, is_first, kept = await asyncio.shield(standing)
+            if kept is not None and kept != value:
+                await self.update(hold, value)
+            if not is_first:
+                hold = await self._wait(hold)
+        except (Exception, asyncio.CancelledError):  # whatever the reason, an abandoned place would block all others
+            leaving = lease.leaving[self.key] = asyncio.create_task(
+                self._give_up(standing, lease.leaving.get(self.key))
+            )
+            await asyncio.wait((leaving,), timeout=LEAVING_S)
             raise
+        if self.key in lease.leaving:  # a concurrent attempt on this lease has failed meanwhile
+            return await self._enter(value)
+        lease.held[self.key] = hold.create_revision
+        return hold
+
+    async def _give_up(
+        self, standing: Awaitable[tuple[Hold, bool, bytes | None]], earlier: Awaitable[None] | None
+    ) -> None:
+        """Delete the place of a failed attempt, unless another attempt holds it. Retries while the lease is alive."""
+        try:
+            if earlier is not None:
+                await earlier
+            with suppress(EtcdError):
+                hold, _, _ = await standing
+                if self._lease.held.get(self.key) != hold.create_revision:
+                    await self._insist(methods.TXN, _deleting(hold))
+        finally:
+            if self._lease.leaving.get(self.key) is asyncio.current_task():
+                del self._lease.leaving[self.key]
 
     async def update(self, hold: Hold, value: bytes) -> rpc.TxnResponse:
         """Change the value of a place; `succeeded` in the answer says whether it was still held."""
@@ -94,8 +119,8 @@ class Queue:
 
     async def leave(self, hold: Hold) -> rpc.TxnResponse:
         """Leave the queue. Does nothing if the place is lost already."""
-        request = txn.Txn().when(hold.guard()).then(txn.delete(hold.key))
-        return await self._connection.call(methods.TXN, request.request)
+        self._lease.held.pop(hold.key, None)
+        return await self._connection.call(methods.TXN, _deleting(hold))
 
     async def head(self) -> rpc.RangeResponse:
         """The holder's key, if there is one."""
@@ -162,6 +187,10 @@ class Queue:
 
     def _oldest(self) -> RangeRequest:
         return oldest(self.prefix)
+
+
+def _deleting(hold: Hold) -> rpc.TxnRequest:
+    return txn.Txn().when(hold.guard()).then(txn.delete(hold.key)).request
 
 
 def oldest(prefix: bytes) -> RangeRequest:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import pickle
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.servers import Cluster
-from quorate.client import Client, ClosedError, CompactedError, EndpointError, OutcomeUnknownError, Txn, txn
+from quorate.client import Client, ClosedError, CompactedError, EndpointError, LateError, OutcomeUnknownError, Txn, txn
 
 
 def test_a_value_is_bytes_or_the_default(client: Client) -> None:
@@ -175,3 +176,9 @@ def test_changes_of_a_copied_transaction_are_independent() -> None:
     base = Txn().when(txn.version("a").equals(0))
     one, other = base.copy().then(txn.put("a", "1")), base.copy().then(txn.put("a", "2"))
     assert [len(each.request.success) for each in (base, one, other)] == [0, 1, 1]
+
+
+def test_the_time_limit_of_the_client_applies_to_a_history(node, monkeypatch):
+    monkeypatch.setattr("quorate.client.history._follow", lambda *_: asyncio.Event().wait())
+    with Client(node.endpoints, timeout_s=0.5) as client, pytest.raises(LateError):
+        client.history("ready")

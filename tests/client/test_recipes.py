@@ -1,13 +1,15 @@
 """Leases, locks and elections between clients, and between this library and the server's own recipes."""
 
 import asyncio
+import threading
 
 import pytest
 
+from harness.cluster import wait_until
 from harness.rpc import calling
 from harness.servers import Cluster
-from quorate.client import AsyncClient, Client, EtcdError, LeaseExpiredError, NotLeaderError, Txn, txn
-from quorate.client.waiters import Hold
+from quorate.client import AsyncClient, Client, EtcdError, LateError, LeaseExpiredError, NotLeaderError, Txn, txn
+from quorate.client.waiters import Hold, Queue
 from quorate.proto import v3lock_pb2
 
 WAIT_S = 20
@@ -145,3 +147,27 @@ def test_other_keys_below_a_locks_name_cause_an_error(client: Client) -> None:
     with pytest.raises(EtcdError, match="mixed/data is no waiter"), client.lock("mixed", ttl_s=WAIT_S):
         pass
     assert client.get_prefix("mixed/", count_only=True).count == 1
+
+
+def test_an_attempt_that_times_out_before_its_answer_leaves_no_place(client, monkeypatch):
+    stand, answered = Queue._stand, threading.Event()
+
+    async def late(queue, value):
+        place = await stand(queue, value)
+        await asyncio.to_thread(answered.wait, 30)
+        return place
+
+    monkeypatch.setattr(Queue, "_stand", late)
+    with client.lease(60) as lease:
+        with pytest.raises(LateError):
+            client.lock_on("abandoned", lease).acquire(timeout_s=0.3)
+        wait_until(lambda: client.values("abandoned/"), "the place exists", 10)
+        answered.set()
+        wait_until(lambda: not client.values("abandoned/"), "the place is given up", 10)
+
+
+def test_a_second_attempt_that_times_out_releases_nothing(client):
+    with client.lease(60) as lease, client.lock_on("twice", lease) as hold:
+        with pytest.raises(LateError):
+            client.lock_on("twice", lease).acquire(timeout_s=0)
+        assert hold.create_revision == client.lock_on("twice", lease).acquire().create_revision

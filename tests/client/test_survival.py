@@ -232,3 +232,19 @@ def test_a_new_client_works_in_a_child_whose_parent_has_one(client: Client, thre
             os._exit(status)
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
     assert client.value("ready") == b"1"
+
+
+def test_views_and_watches_of_the_parent_raise_in_a_child(client):
+    with client.view("ready") as view, client.watch("ready", timeout_s=1) as watch:
+        pid = os.fork()
+        if pid == 0:
+            status = 1
+            try:
+                for use in (view.__len__, lambda: view[""], lambda: view.wait_until(id), lambda: next(iter(watch))):
+                    with pytest.raises(EtcdError, match="fork"):
+                        use()
+                status = 0
+            finally:
+                os._exit(status)
+        assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+        assert view[""] == b"1"

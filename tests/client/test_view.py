@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from harness import servers
-from harness.cluster import product_cluster
+from harness.cluster import product_cluster, wait_until
 from harness.servers import Cluster
 from quorate.client import AsyncClient, Change, Client, ClosedError, LateError
 from quorate.client.view import Copy
@@ -90,7 +91,8 @@ def test_a_view_misses_nothing_despite_a_compaction_during_a_pause(product: serv
             resume.set()
             view.wait_until(lambda view: view.revision >= revision, WAIT_S)
             assert view.snapshot() == {"changed": b"2", "new": b"3"}
-        assert {(change.key, change.value) for change in changes} >= {("old", None), ("changed", b"2"), ("new", b"3")}
+        wanted = {("old", None), ("changed", b"2"), ("new", b"3")}
+        wait_until(lambda: {(each.key, each.value) for each in changes} >= wanted, "the callbacks have run", WAIT_S)
 
 
 def test_a_view_can_be_awaited(node: Cluster) -> None:
@@ -101,3 +103,33 @@ def test_a_view_can_be_awaited(node: Cluster) -> None:
             return await waiting
 
     assert asyncio.run(follow()) == b"1"
+
+
+def test_a_copy_that_catches_up_claims_only_the_revision_of_its_last_event():
+    copy = Copy(b"")
+    copy.apply([Event(kv=KeyValue(key=b"a", mod_revision=5))], 9000)
+    assert 5 == copy.revision
+    copy.apply([], 9000)
+    assert 9000 == copy.revision
+
+
+def test_a_snapshot_never_shows_half_a_transaction(client, monkeypatch):
+    apply, snapshots = Copy.apply, []
+
+    def with_a_reader_between(events):
+        for position, event in enumerate(events):
+            if position:
+                snapshots.append(reader.submit(view.snapshot))
+                wait(snapshots, timeout=0.2)  # it has to wait for the rest
+            yield event
+
+    for key in ("halves/a", "halves/b"):
+        client.put(key, "1")
+    monkeypatch.setattr(Copy, "apply", lambda copy, events, last: apply(copy, with_a_reader_between(events), last))
+    with client.view("halves/") as view, ThreadPoolExecutor(1) as reader:
+        items = iter(view.items())
+        assert ("a", b"1") == next(items)
+        client.delete_prefix("halves/")
+        view.wait_until(lambda now: not now, 30)
+        assert {} == snapshots[0].result()
+        assert [("b", b"1")] == list(items)
