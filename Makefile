@@ -35,7 +35,7 @@ $(shell rm -rf $(VENV))
 endif
 endif
 
-.PHONY: help run cluster down test retest clients chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
+.PHONY: help run cluster down test test-long retest clients chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -49,15 +49,18 @@ cluster: $(INSTALLED) ## start three nodes on this machine: client ports 2379, 2
 down: $(INSTALLED) ## stop the nodes of run or cluster
 	@$(BIN)/python deploy/local.py down
 
-test: $(DEVELOPED) ## run all tests; TESTS=tests/node runs only these
-	$(BIN)/python -m pytest -n $(JOBS) --dist loadscope $(TESTS)
+test: $(DEVELOPED) ## run the tests; TESTS=tests/node runs only these
+	$(BIN)/python -m pytest -n $(JOBS) --dist loadscope -m "not thorough" $(TESTS)
+
+test-long: $(DEVELOPED) ## the slow variants that test leaves out
+	$(BIN)/python -m pytest -n $(JOBS) --dist loadscope -m thorough $(TESTS)
 
 retest: $(DEVELOPED) ## repeat the failed tests, one at a time
 	@$(BIN)/python -m pytest --last-failed --last-failed-no-failures none $(TESTS) || \
 	  { status=$$?; test $$status -eq 5 && echo "nothing has failed" || exit $$status; }
 
 clients: $(DEVELOPED) ## long tests with third-party clients, also under failures; Patroni needs root
-	QUORATE_CLIENTS=1 $(BIN)/python -m pytest -rs $(foreach name,certificates etcd3gw generations go java npm patroni pypi python_etcd templates transcripts v2,tests/conformance/test_$(name).py)
+	QUORATE_CLIENTS=1 $(BIN)/python -m pytest -rs $(foreach name,certificates etcd3gw generations go java npm patroni pypi python_etcd templates transcripts v2,tests/conformance/test_$(name).py) tests/console
 
 chaos: $(DEVELOPED) ## run real clusters under many faults at once and check the clients' histories; SEED=, SECONDS=, RUNS=, NODES=
 	$(CHAOS) --seconds $(SECONDS) --runs $(RUNS)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import io
 import subprocess
-import tarfile
 import tempfile
 from contextlib import suppress
 from dataclasses import replace
@@ -31,8 +29,9 @@ def _unpack(commit: str, directory: Path) -> None:
     if packed.returncode:
         raise NotInstalledError(f"commit {commit} is needed: clone the repository with its history")
     PLACE.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=PLACE) as place, tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
+    with tempfile.TemporaryDirectory(dir=PLACE) as place:
         files = Path(place) / "files"
-        archive.extractall(files, filter="data")
+        files.mkdir()
+        subprocess.run(["tar", "-x", "-C", str(files)], input=packed.stdout, check=True)
         with suppress(OSError):  # another process was faster
             files.rename(directory)

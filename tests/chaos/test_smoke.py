@@ -21,6 +21,7 @@ KINDS_MIN = 20
 
 
 @pytest.mark.timeout(TOGETHER_S)
+@pytest.mark.thorough
 def test_a_run_of_chaos_has_no_findings() -> None:
     seed = random.randrange(1 << 30)
     print(f"seed {seed}: again with make chaos SEED={seed} SECONDS={SECONDS:g} NODES=3 RUNS=1")

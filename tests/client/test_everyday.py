@@ -141,7 +141,7 @@ def test_an_empty_prefix_deletes_nothing(client: Client) -> None:
         ("http://10.0.0.1", "missing port"),
         ("127.0.0.1:99999", "1 to 65535"),
         ("::1:2379", "brackets"),
-        ("a b:1", "write host:port"),
+        ("a b:1", "separate endpoints by commas"),
     ],
 )
 def test_an_invalid_endpoint_is_rejected_at_once(endpoint: str, hint: str) -> None:

@@ -106,7 +106,7 @@ def test_a_log_older_than_its_database_elects_no_outdated_leader() -> None:
         victim, third = (node for node in cluster.nodes if node is not leader)
         third.kill()
         old = victim.directory / "old log"
-        shutil.copytree(wal_of(victim), old)
+        shutil.copytree(wal_of(victim), old, ignore=shutil.ignore_patterns("spare*"))
         for number in range(6):
             put(leader, b"k%d" % number, b"acknowledged")
         wait_until(lambda: get(victim, b"k5", serializable=True) is not None, "the member has the last write")

@@ -70,7 +70,7 @@ def newcomer(cluster: Cluster) -> Node:
     return servers.newcomer(cluster, f"newcomer{next(NUMBERS)}")
 
 
-@pytest.mark.parametrize("whom", ["leader", "follower"])
+@pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("learner", [True, False], ids=["learner", "voter"])
 def test_a_member_is_added_although_another_is_killed(cluster: Cluster, learner: bool, whom: str) -> None:
     seed = random.randrange(1000)
@@ -111,7 +111,7 @@ def test_a_learner_is_promoted_although_a_member_is_killed(cluster: Cluster, who
     members.shrink(cluster, node)
 
 
-@pytest.mark.parametrize("whom", ["leader", "follower"])
+@pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("removed", ["the killed", "another"])
 def test_a_member_is_removed_although_another_is_killed(cluster: Cluster, removed: str, whom: str) -> None:
     seed = random.randrange(1000)

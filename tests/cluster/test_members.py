@@ -48,7 +48,7 @@ def test_a_cluster_grows_to_five_and_shrinks_to_one() -> None:
         judged(cluster, crowd)
 
 
-@pytest.mark.parametrize("dead", ["leader", "follower"])
+@pytest.mark.parametrize("dead", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
 def test_a_dead_member_is_replaced(dead: str) -> None:
     with quorate_cluster(3) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "of three members")
@@ -66,7 +66,7 @@ def test_a_dead_member_is_replaced(dead: str) -> None:
         judged(cluster, crowd)
 
 
-@pytest.mark.parametrize("moved", ["leader", "follower"])
+@pytest.mark.parametrize("moved", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
 def test_a_member_moves_to_another_address(moved: str) -> None:
     with quorate_cluster(3) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before the move")

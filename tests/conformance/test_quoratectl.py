@@ -52,9 +52,14 @@ STATUS_36: Final[tuple[Rule, ...]] = (
     (r"\| ENDPOINT \| HASH \|", "| ENDPOINT | HASH | HASH REVISION |"),
     (r"^(\| (?:http://)?<client\d> \| \d+ \|)$", r"\1 0 |"),
 )
+IGNORED: Final = "! Warning: ignoring 'c'; put quotes around a key or value with spaces.\n"  # etcdctl says nothing
 DIFFERENCES: Final[dict[str, tuple[Rule, ...]]] = {
     # with --hex, 3.6 also shows lease ids in hexadecimal
-    "get": ((r'(?s)(\$ get a -w fields --hex\n.*?)"Lease" : 0', r'\1"Lease" : <id2>'),),
+    "get": (
+        (r'(?s)(\$ get a -w fields --hex\n.*?)"Lease" : 0', r'\1"Lease" : <id2>'),
+        (r"(?=\$ get a -w nonsense)", IGNORED),
+    ),
+    "put": ((r"(?<=\$ put a b c\nOK\n)", IGNORED),),
     # 3.6 warns before it deletes a range without --range
     "del": (
         (

@@ -2,7 +2,9 @@
 
 import json
 import shutil
+import ssl
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
@@ -11,10 +13,14 @@ from urllib.request import Request, urlopen
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
+from bench.cases import preload
+from harness.clients import long
 from harness.cluster import quorate_cluster
-from harness.servers import Cluster
+from harness.ports import free_ports
 
 WITHIN_MS = 30_000  # generous, because other processes run on the machine
+KEYS = 1_000_000  # in the guarded cluster
+TOKENS: dict[str, str] = {}  # of the user root, by the address of a member
 expect.set_options(timeout=WITHIN_MS)
 
 
@@ -24,7 +30,7 @@ def browser() -> Iterator[Browser]:
     if path is None:
         pytest.skip("no Chromium on PATH: apt-get install chromium")
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
+        browser = playwright.chromium.launch(executable_path=path)
         yield browser
         browser.close()
 
@@ -40,7 +46,13 @@ class Visitor:
     expected: list[str] = field(default_factory=list)  # parts of messages that the test causes on purpose
 
     def __post_init__(self) -> None:
-        self.context: BrowserContext = self.browser.new_context(viewport={"width": 1280, "height": 800}, **self.options)
+        self.context: BrowserContext = self.browser.new_context(
+            viewport={"width": 1280, "height": 800}, ignore_https_errors=True, **self.options
+        )
+        self.token = TOKENS.get(self.base, "")
+        if self.token:
+            store = f"sessionStorage.setItem('quorate-token', {json.dumps(self.token)})"
+            self.context.add_init_script(f"if (location.origin === {json.dumps(self.base)}) {store}")
         self.context.set_default_timeout(WITHIN_MS)
         self.context.on("request", lambda request: self._look(request.url))
         self.context.on("weberror", lambda error: self.complaints.append(f"error: {error.error}"))
@@ -66,7 +78,10 @@ def call(base: str, method: str, path: str, body: Any = None) -> Any:
     """A request to /v1, as a script sends it."""
     data = body.encode() if isinstance(body, str) else None if body is None else json.dumps(body).encode()
     headers = {"Content-Type": "text/plain" if isinstance(body, str) else "application/json"}
-    with urlopen(Request(f"{base}/v1{path}", data=data, method=method, headers=headers), timeout=30) as answer:
+    if base in TOKENS:
+        headers["Authorization"] = TOKENS[base]
+    request = Request(f"{base}/v1{path}", data=data, method=method, headers=headers)
+    with urlopen(request, timeout=30, context=ssl._create_unverified_context()) as answer:
         return json.loads(answer.read() or b"null")
 
 
@@ -88,16 +103,37 @@ def fill(base: str) -> None:
     call(base, "DELETE", "/keys/old/config")
 
 
-@pytest.fixture(scope="package")
-def cluster() -> Iterator[Cluster]:
+@contextmanager
+def plain() -> Iterator[str]:
+    """The address of the leader of three members."""
     with quorate_cluster(3, "--record-changes") as cluster:
-        fill(f"http://{cluster.leader().endpoint}")
-        yield cluster
+        yield f"http://{cluster.leader().endpoint}"
 
 
-@pytest.fixture
-def base(cluster: Cluster) -> str:
-    return f"http://{cluster.leader().endpoint}"
+@contextmanager
+def guarded() -> Iterator[str]:
+    """The same with TLS, users and a million keys."""
+    with quorate_cluster(3, "--record-changes", "--auto-tls", "--election-timeout=3000", ready=False) as cluster:
+        secure = {
+            node.name: f"https://127.0.0.1:{port}" for node, port in zip(cluster.nodes, free_ports(3), strict=True)
+        }
+        for node in cluster.nodes:
+            node.flags += ("--listen-client-urls", f"http://{node.endpoint},{secure[node.name]}")
+        cluster.start()
+        preload(cluster.leader(), KEYS, b"small")
+        leader = cluster.leader()
+        base, root = secure[leader.name], {"name": "root", "password": "good"}
+        call(base, "POST", "/users", root | {"roles": ["root"]})
+        leader.call("/etcdserverpb.Auth/AuthEnable", b"")
+        TOKENS[base] = call(base, "POST", "/session", root)["token"]
+        yield base
+
+
+@pytest.fixture(scope="package", params=[plain, pytest.param(guarded, marks=long)])
+def base(request: pytest.FixtureRequest) -> Iterator[str]:
+    with request.param() as base:
+        fill(base)
+        yield base
 
 
 @pytest.fixture

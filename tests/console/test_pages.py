@@ -24,13 +24,18 @@ SCREENS = {
     "changes": ("#/changes", "[role=option]"),
     "cluster": ("#/cluster", ".usage td"),
     "leases": ("#/leases", "td"),
-    "access": ("#/access", ".notice"),
+    "access": ("#/access", ".notice, td"),
 }
 
 
 @pytest.mark.parametrize(
     ("language", "colours", "width"),
-    [("en", "light", 1280), ("en", "dark", 390), ("zh", "dark", 1280), ("zh", "light", 390)],
+    [
+        ("en", "light", 1280),
+        ("zh", "dark", 390),
+        pytest.param("en", "dark", 1280, marks=pytest.mark.thorough),
+        pytest.param("en", "light", 390, marks=pytest.mark.thorough),
+    ],
 )
 def test_every_screen_is_accessible(browser: Browser, base: str, language: str, colours: Any, width: int) -> None:
     options = {"color_scheme": colours, "locale": {"en": "en-GB", "zh": "zh-CN"}[language]}

@@ -61,7 +61,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 
 def test_a_user_signs_in_once_for_all_tabs_and_sees_permitted_keys(browser: Browser, secured: Node) -> None:
-    visitor = Visitor(browser, f"https://{secured.endpoint}", {"ignore_https_errors": True}, expected=["400"])
+    visitor = Visitor(browser, f"https://{secured.endpoint}", expected=["400"])
     page = visitor.open()
     page.get_by_label("Name").fill("alice")
     page.get_by_label("Password").fill("wrong")

@@ -144,7 +144,7 @@ def test_live_changes_can_be_paused_filtered_and_undone(visitor: Visitor) -> Non
 def test_the_cluster_page_explains_its_findings(visitor: Visitor) -> None:
     page = visitor.open("#/cluster")
     expect(page.get_by_role("table").first).to_contain_text("infra2")
-    expect(page.get_by_text("users are not checked")).to_be_visible()
+    expect(page.get_by_text("users are not checked")).to_be_visible(visible=not visitor.token)
     for part in ("api", "consensus", "storage", "watch"):
         expect(page.get_by_role("heading", name=part, exact=True)).to_be_visible()
     page.get_by_role("button", name="Flame graph").first.click()
@@ -175,8 +175,9 @@ def test_the_shell_command_gives_the_same_answer(visitor: Visitor) -> None:
     page = visitor.open("#/keys/key/app%2Fprod%2Fnginx")
     page.get_by_text("The same in a shell").click()
     line = page.locator(".curl code").inner_text()
-    assert line == f"curl '{visitor.base}/v1/keys/app/prod/nginx'"
-    answer = visitor.context.request.get(line.split("'")[1])  # no page, which would also ask for a missing icon
+    header = ' -H "Authorization: $TOKEN"' if visitor.token else ""
+    assert line == f"curl{header} '{visitor.base}/v1/keys/app/prod/nginx'"
+    answer = visitor.context.request.get(line.split("'")[1], headers={"Authorization": visitor.token})
     assert answer.json()["key"] == "app/prod/nginx"
 
 

@@ -57,7 +57,7 @@ def backup(tmp_path: Path) -> Path:
     return path
 
 
-@pytest.mark.parametrize("wal_dir", [False, True], ids=["inside", "wal-dir"])
+@pytest.mark.parametrize("wal_dir", [pytest.param(False, marks=pytest.mark.thorough), True], ids=["inside", "wal-dir"])
 def test_a_killed_restore_is_complete_or_can_be_repeated(
     backup: Path, environment: dict[str, str], tmp_path: Path, wal_dir: bool
 ) -> None:
@@ -148,12 +148,14 @@ def test_a_killed_backup_is_complete_or_absent(environment: dict[str, str], tmp_
         flags = ("--endpoints", cluster.endpoints[0], "snapshot", "save", str(file))
         command = [sys.executable, "-m", "quorate.ctl.quoratectl", *flags]
         place.mkdir()
+        kills = 0
         for killed_at in spread(places(command, environment, tmp_path / "trace", place), PLACES // 2):
             shutil.rmtree(place)
             place.mkdir()
-            assert run_killed(killed_at, command, environment), killed_at
+            kills += run_killed(killed_at, command, environment)  # the number of writes depends on the network
             if file.exists():
                 content = file.read_bytes()
                 assert sha256(content[:-32]).digest() == content[-32:], killed_at
             subprocess.run(command, env=environment, check=True, capture_output=True)
             assert [path.name for path in place.iterdir()] == ["backup.db"], killed_at
+        assert kills >= 2

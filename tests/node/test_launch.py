@@ -411,7 +411,7 @@ def test_wrong_settings_are_logged_in_etcds_words_and_exit_with_1(
 
 
 def test_help_and_version_go_to_stdout(start: Start) -> None:
-    for flag, expected in (("--help", "Usage:"), ("--version", "etcd Version: 3.6")):
+    for flag, expected in (("--help", "Usage:"), ("--version", "etcd Version: 3.7")):
         node = start(flag)
         assert node.end() == 0
         assert node.process.stdout is not None

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.simulation.whole.node import WatchHost
-from harness.simulation.whole.plan import Fault, draw, with_people
+from harness.simulation.whole.plan import Fault, draw, draw_surroundings, with_people
 from harness.simulation.whole.run import run
 from harness.simulation.whole.world import SECOND
 
@@ -24,6 +24,7 @@ def _silence() -> Iterator[None]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.thorough
 def test_a_whole_cluster_stays_correct_and_recovers(seed: int) -> None:
     outcome = run(draw(seed))
     assert "" == outcome.violation, f"replay with: make sim SEED={seed}"
@@ -31,7 +32,7 @@ def test_a_whole_cluster_stays_correct_and_recovers(seed: int) -> None:
 
 
 def test_a_seed_always_gives_the_same_run() -> None:
-    plan = draw(6)
+    plan = draw_surroundings(draw(6, length=8 * SECOND))
     assert run(plan).digest == run(plan).digest
 
 

@@ -1,0 +1,51 @@
+"""A program that `test_killed` kills: STEP DIRECTORY STATE. It imports little, because it runs many times."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import replace
+from typing import Any
+
+from quorate.consensus import bootstrap
+from quorate.consensus.bootstrap import Start
+from quorate.consensus.joining import Known
+from quorate.consensus.membership import Member, Meta
+from quorate.consensus.raft.messages import Entry, EntryKind, HardState
+from quorate.node.config import Config
+
+SEGMENT_BYTES = 128 * 1024
+URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.2:1"
+TERM, VOTE, ENTRIES, SNAPSHOT = 5, 7, 10, 100
+
+
+def fetch(_url: str, _timeout: float) -> Known:
+    return Known(4711, [Member(1, (URL_A,), ""), Member(2, (URL_B,), "b")])
+
+
+def nobody(_url: str, _timeout: float) -> Known:
+    raise OSError("nobody there")
+
+
+def begin(directory: str, state: str) -> Start:
+    settings: dict[str, Any] = {"initial_cluster": f"a={URL_A}", "name": "a"}
+    if state == "existing":
+        settings["initial_cluster"] += f",b={URL_B}"
+    config = Config(
+        data_dir=directory,
+        run_dir=f"{directory}.run",
+        initial_advertise_peer_urls=[URL_A],
+        initial_cluster_state=state,
+        **settings,
+    )
+    return bootstrap.start(config, fetch if state == "existing" else nobody, SEGMENT_BYTES)
+
+
+if __name__ == "__main__":
+    step, start = sys.argv[1], begin(*sys.argv[2:])
+    if step == "entries":
+        entries = [Entry(index, TERM, EntryKind.NOOP, b"x" * 100) for index in range(1, ENTRIES + 1)]
+        start.wal.append(entries, HardState(TERM, VOTE, ENTRIES))
+    if step == "snapshot":
+        membership = replace(start.meta.membership, index=SNAPSHOT)
+        start.meta_files.write(Meta(start.meta.member_id, membership, SNAPSHOT, TERM))
+        start.wal.reset(SNAPSHOT, TERM, HardState(TERM, VOTE, SNAPSHOT))
