@@ -104,7 +104,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         log.the_last_batch_is_not_written_again,
         "fsyncgate",
-        9,
+        16,
         ("failing fsync", "power loss of a node"),
         nodes=1,
         is_quick=True,
@@ -143,7 +143,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         log.an_image_claims_a_newer_index,
         "etcd #20271's class",
-        14,
+        40,
         ("crash a node", "isolate the leader"),
         nodes=3,
         is_quick=True,
@@ -191,7 +191,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     ),
     Bug(storage.leases_never_expire, "leases", 1, ("leader transfer",), LEASES),
     Bug(storage.an_expired_lease_leaves_its_keys, "leases", 0, ("leader transfer",), LEASES),
-    Bug(storage.leases_get_no_new_time_after_an_election, "leases", 0, ELECTIONS, LEASES, 3),
+    Bug(storage.leases_get_no_new_time_after_an_election, "leases", 3, ELECTIONS, LEASES, 3),
     Bug(answers.a_gap_is_skipped, "etcd #17529", 2, ("stop a process", "kill storage"), CHANGES),
     Bug(
         answers.replayed_events_are_sent_again,
