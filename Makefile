@@ -11,6 +11,8 @@ LINK := build/typing/quorate
 TESTS ?= tests
 # Number of parallel tests. Most of them wait for processes rather than for the processor.
 JOBS ?= 3
+# Ends a test that also hangs in its clean-up, after its own time limit.
+PYTEST = $(BIN)/python -m pytest -o faulthandler_timeout=400 -o faulthandler_exit_on_timeout=true
 BENCH ?=
 # For chaos: the seed of the first run (random if empty), seconds of faults per run, number of runs, 1, 3 or 5 nodes,
 # and further options, such as MORE="--upgrade-from 506c74f".
@@ -50,13 +52,13 @@ down: $(INSTALLED) ## stop the nodes of run or cluster
 	@$(BIN)/python deploy/local.py down
 
 test: $(DEVELOPED) ## run the tests; TESTS=tests/node runs only these
-	$(BIN)/python -m pytest -n $(JOBS) --dist loadscope -m "not thorough" $(TESTS)
+	$(PYTEST) -n $(JOBS) --dist loadscope -m "not thorough" $(TESTS)
 
 test-long: $(DEVELOPED) ## the slow variants that test leaves out
-	$(BIN)/python -m pytest -n $(JOBS) --dist loadscope -m thorough $(TESTS)
+	$(PYTEST) -n $(JOBS) --dist loadscope -m thorough $(TESTS)
 
 retest: $(DEVELOPED) ## repeat the failed tests, one at a time
-	@$(BIN)/python -m pytest --last-failed --last-failed-no-failures none $(TESTS) || \
+	@$(PYTEST) --last-failed --last-failed-no-failures none $(TESTS) || \
 	  { status=$$?; test $$status -eq 5 && echo "nothing has failed" || exit $$status; }
 
 clients: $(DEVELOPED) ## long tests with third-party clients, also under failures; Patroni needs root

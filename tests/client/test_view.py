@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack
 
 import pytest
 from hypothesis import given
@@ -81,14 +82,15 @@ def test_a_view_misses_nothing_despite_a_compaction_during_a_pause(product: serv
             assert loop
             resume = threading.Event()
             loop.call_soon_threadsafe(resume.wait)  # blocks the view's own thread for a while
-            with Client(cluster.endpoints, timeout_s=30) as other:
+            with ExitStack() as stack, Client(cluster.endpoints, timeout_s=30) as other:
+                stack.callback(resume.set)
                 other.delete("gap/old")
                 other.put("gap/changed", "2")
                 revision = other.put("gap/new", "3").header.revision
                 cluster.nodes[0].kill()
                 cluster.nodes[0].start()
+                other.get("ready")  # a write on the old connection would have an unknown outcome
                 other.compact(revision)
-            resume.set()
             view.wait_until(lambda view: view.revision >= revision, WAIT_S)
             assert view.snapshot() == {"changed": b"2", "new": b"3"}
         wanted = {("old", None), ("changed", b"2"), ("new", b"3")}
