@@ -1,4 +1,4 @@
-FROM python:3.12-slim
+FROM python:3.15-slim
 
 # The dependencies have their own layer, because they change less often than the code.
 WORKDIR /src

@@ -195,4 +195,4 @@ def test_a_web_server_is_distinguished_from_a_member() -> None:
         with Client(endpoint, timeout_s=TRIES_FOR_S) as client, pytest.raises(ConnectError) as failed:
             client.get("a")
         server.shutdown()
-    assert "HTTP/2" in str(failed.value)
+    assert failed.match("HTTP/2|HTTP/1, not gRPC")  # only newer Pythons send a status line
