@@ -74,6 +74,13 @@ def slices(changes: Sequence[Change], operations_max: int) -> Iterator[list[Chan
         yield held
 
 
+def next_page_keys(keys: int, page_bytes: int) -> int:
+    """The limit of the next page, after a page of this size with the limit `keys`."""
+    if page_bytes > PAGE_BYTES:
+        return max(keys // 2, 1)
+    return min(keys * 2, PAGE_KEYS) if page_bytes < PAGE_BYTES // 4 else keys
+
+
 class Keys:
     """Copies keys from one cluster to another, starting at the destination's mark."""
 
@@ -115,7 +122,7 @@ class Keys:
         pairs = list(page.kvs)
         if any(pair.key == import_mark.KEY for pair in pairs):
             raise Failure("the source is the destination of an import that has not ended")
-        self._choose_page(sum(len(pair.key) + len(pair.value) for pair in pairs))
+        self._page_keys = next_page_keys(self._page_keys, page.ByteSize())
         end = pairs[-1].key + b"\0" if page.more else FROM_KEY
         theirs: list[KeyValue] = []
         if mark.compares:
@@ -140,12 +147,6 @@ class Keys:
             written += len(some)
             await self._write(some, replace(begun, after=some[-1].key, keys=begun.keys + min(written, keys)))
         await self._write(cut[-1], done)
-
-    def _choose_page(self, size: int) -> None:
-        if size > PAGE_BYTES:
-            self._page_keys = max(self._page_keys // 2, 1)
-        elif size < PAGE_BYTES // 4:
-            self._page_keys = min(self._page_keys * 2, PAGE_KEYS)
 
     # --- every change ---
 

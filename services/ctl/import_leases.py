@@ -14,11 +14,10 @@ from typing import Final
 from quorate.client import methods
 from quorate.client.errors import EtcdError
 from quorate.client.ranges import FROM_KEY
-from quorate.ctl.import_keys import FIRST_KEY
+from quorate.ctl.import_keys import FIRST_KEY, PAGE_KEYS, next_page_keys
 from quorate.ctl.import_mark import Destination, Side
 from quorate.proto import rpc_pb2 as rpc
 
-PAGE_KEYS: Final = 10_000  # without values
 AT_ONCE: Final = 64
 RENEW_S: Final = 1.0
 EXISTS: Final = "etcdserver: lease already exists"
@@ -52,18 +51,17 @@ class Leases:
 
     async def _leased_keys(self, revision: int) -> dict[int, list[bytes]]:
         found: dict[int, list[bytes]] = {}
-        start = FIRST_KEY
+        start, limit = FIRST_KEY, PAGE_KEYS
         while True:
-            request = rpc.RangeRequest(
-                key=start, range_end=FROM_KEY, limit=PAGE_KEYS, revision=revision, keys_only=True
-            )
+            # With the values: etcd 3.7 omits the leases if only keys are read.
+            request = rpc.RangeRequest(key=start, range_end=FROM_KEY, limit=limit, revision=revision)
             page = await self._source.ask(methods.RANGE, request)
             for pair in page.kvs:
                 if pair.lease:
                     found.setdefault(pair.lease, []).append(pair.key)
             if not page.more:
                 return found
-            start = page.kvs[-1].key + b"\0"
+            start, limit = page.kvs[-1].key + b"\0", next_page_keys(limit, page.ByteSize())
 
     async def _grant(self, lease_id: int) -> None:
         left = await self._source.ask(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease_id))

@@ -11,10 +11,10 @@ import pytest
 from harness import servers
 from harness.clients import long
 from harness.cluster import quorate_cluster, wait_until
+from harness.etcd import generation
 from harness.go import built
 from harness.proxies import proxy
 from quorate.client import Client
-from quorate.proto import rpc_pb2
 from tests.cluster.guarded import PASSWORD, guarded_cluster
 from tests.conformance.programs import Program, running
 
@@ -38,7 +38,12 @@ KUBERNETES: Final[dict[str, Any]] = {
 STREAMED: Final = (
     'grpc_server_started_total{grpc_method="RangeStream",grpc_service="etcdserverpb.KV",grpc_type="server_stream"}'
 )
-METHODS: Final = rpc_pb2.DESCRIPTOR.services_by_name["KV"].methods_by_name
+
+
+@pytest.fixture(scope="module", params=["quorate", "etcd"])
+def product(request):
+    """The newest etcd, because Kubernetes does not stream lists from old ones."""
+    return servers.quorate() if request.param == "quorate" else servers.etcd(generation("newest").server)
 
 
 @contextmanager
@@ -68,7 +73,6 @@ def test_etcds_client_sees_an_etcd_through_a_proxy(proxied: str, scenario: str) 
         assert CLIENT[scenario] == program.next(ANSWER_S)
 
 
-@pytest.mark.skipif("RangeStream" not in METHODS, reason="Quorate has no KV.RangeStream, which is new in etcd 3.7")
 def test_etcds_client_reads_a_range_as_a_stream(quorate_node: servers.Node) -> None:
     with started("etcd", "stream", [quorate_node.endpoint]) as program:
         assert [300, 300, True] == program.next(ANSWER_S)
