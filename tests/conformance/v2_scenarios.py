@@ -562,6 +562,7 @@ AROUND: Final = {
         PUT / value=x
         DELETE /
         open GET /a?wait=true&stream=true
+        GET /a?quorum=true
         GET /v2/stats/store
         leave
     """,

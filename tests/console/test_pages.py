@@ -22,7 +22,7 @@ SCREENS = {
     "key": ("#/keys/key/app%2Fprod%2Fnginx", "pre.content"),
     "history": ("#/keys/key/app%2Fprod%2Fnginx/history", "pre.diff"),
     "changes": ("#/changes", "[role=option]"),
-    "cluster": ("#/cluster", ".usage td"),
+    "cluster": ("#/cluster", ".usage td, td.path"),
     "leases": ("#/leases", "td"),
     "access": ("#/access", ".notice, td"),
 }
@@ -45,6 +45,8 @@ def test_every_screen_is_accessible(browser: Browser, base: str, language: str, 
         page = visitor.open(place)
         page.set_viewport_size({"width": width, "height": 800})
         expect(page.locator(ready).first).to_be_visible()
+        if name == "cluster" and not visitor.token:  # a large store is summed up only on request
+            expect(page.locator(".usage td").first).to_be_visible()
         for violation in Axe().run(page, options=RULES).response["violations"]:
             found.append((name, violation["id"], [node["html"][:150] for node in violation["nodes"][:3]]))
         if width == 390:

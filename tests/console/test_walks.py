@@ -150,6 +150,8 @@ def test_the_cluster_page_explains_its_findings(visitor: Visitor) -> None:
     page.get_by_role("button", name="Flame graph").first.click()
     expect(page.get_by_role("dialog").locator(".flame").first).to_be_visible()
     page.keyboard.press("Escape")
+    if visitor.token:  # the cluster with a million keys
+        page.get_by_role("button", name="Sum up by folder").click()
     page.get_by_role("button", name="services/").click()
     expect(page.get_by_role("button", name="web-39/")).to_be_visible()
 
