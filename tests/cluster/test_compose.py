@@ -105,7 +105,7 @@ def test_data_survives_new_containers(cluster: Composed) -> None:
 def test_the_tls_file_requires_certificates_and_hides_the_cas_key(tmp_path: Path) -> None:
     with running("docker-compose.yml", "docker-compose.tls.yml") as composed:
         composed.compose("cp", "certificates:/client", str(tmp_path / "client"))
-        names = {"ca.pem", "root.pem", "root-key.pem"}
+        names = {".gitignore", "ca.pem", "root.pem", "root-key.pem"}
         assert {path.name for path in (tmp_path / "client").iterdir()} == names
         context = ssl.create_default_context(cafile=str(tmp_path / "client" / "ca.pem"))
         for node, port in zip(("node1", "node2", "node3"), composed.ports, strict=True):
