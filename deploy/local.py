@@ -119,6 +119,7 @@ def report(nodes: list[Local]) -> None:
         os.path.relpath(Path(sys.executable).with_name(name)) for name in ("quoratectl", "supervisorctl")
     )
     print(f"try: {quoratectl} --endpoints {endpoints} put foo bar (or etcdctl, where it is installed)")
+    print(f"in a browser: http://{endpoints.split(',')[0]}/")
     for node in nodes:
         print(f"processes of {node.name}: {supervisorctl} -s unix://{os.path.relpath(node.socket_name)} status")
     print("stop: make down")

@@ -169,25 +169,34 @@ def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -
 
 
 @command(
-    "<revision> | --to <revision> <key>",
+    "<revision> | <key> | --to <revision> <key>",
     number("--to", help="put a key back to what it was at this revision"),
     Switch("--prefix", help="with --to: everything that begins with the key"),
     Switch("--dry-run", help="change nothing, show what would be put back"),
 )
 def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_run: bool) -> None:
-    """Undo the change of a revision, or restore a key or prefix. Refused where somebody has changed it since.
+    """Undo a revision or the last change of a key, or restore a key or prefix.
+
+    Without --to, a number is a revision, and the command is refused if its keys were changed since.
 
     \b
     quoratectl undo 812
+    quoratectl undo /app/config
     quoratectl undo --to 800 --prefix /app/ --dry-run
     """
     wanted: Answer = {"dry_run": dry_run}
     if len(words) != 1:
-        raise bad_arguments("undo command needs a revision, or --to and a key")
+        raise bad_arguments("undo command needs a revision or a key")
     if to:
         wanted |= {"to": to, **field("prefix" if prefix else "key", os.fsencode(words[0]))}
-    else:
+    elif prefix:
+        raise bad_arguments("undo --prefix needs --to with the revision to go back to")
+    elif words[0].isdigit():
         wanted["revision"] = _revision(words[0])
+    else:
+        key = os.fsencode(words[0])
+        (last,) = Rest(settings).get(f"/history/{path_of(key)}", limit=1)["versions"]
+        wanted |= {"revision": last["revision"], **field("key", key)}
     answer = Rest(settings, HEAVY_S).ask("POST", "/undo", wanted)
     if dry_run:
         show(settings, answer, *_differences(answer["differences"], with_values=True))

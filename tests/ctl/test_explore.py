@@ -44,6 +44,16 @@ def test_a_change_is_found_and_undone(ctl: Ctl) -> None:
     assert ctl("get", "app/a", "--print-value-only") == "bad\n"
 
 
+def test_the_last_change_of_a_key_is_undone_without_its_neighbours(ctl):
+    for key in ("last/a", "last/b"):
+        ctl("put", key, "good")
+    ctl("del", "--prefix", "last/")
+    ctl("undo", "last/a")
+    assert ctl("get", "--prefix", "last/") == "last/a\ngood\n"
+    assert "needs --to" in ctl("undo", "--prefix", "2", status=128)
+    assert "no history of key" in ctl("undo", "last/never", status=1)
+
+
 def test_the_history_shows_when_and_by_what_a_key_was_changed(ctl: Ctl) -> None:
     before = datetime.now(UTC).replace(microsecond=0)
     ctl("put", "who/a", "1")
