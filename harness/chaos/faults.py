@@ -13,7 +13,7 @@ Act = Callable[[Battlefield, random.Random, float], Awaitable[None]]
 Need = Callable[[Battlefield], str]  # reason why the fault is impossible here; empty if it is possible
 
 
-class NotNow(Exception):  # noqa: N818 - it states a condition
+class NotNow(Exception):
     """The fault has no victim now, because others hold what it needs."""
 
 

@@ -73,7 +73,7 @@ ATTRIBUTES: Final = (
 CHUNK: Final = pack_chunk(Origin(OWN, 1, 0), 1, [pack_command(2, b"\x0a\x01a")])
 
 
-class EndedByLoss(Exception):  # noqa: N818 - it names the finding
+class EndedByLoss(Exception):
     """The member detected that its log had lost entries, and marked it."""
 
 

@@ -23,7 +23,7 @@ RESET_CODES: Final = {7: errors.UNAVAILABLE, 8: errors.CANCELLED, 11: errors.RES
 HTTP_CODES: Final = {"400": 13, "401": 16, "403": 7, "404": 12, **dict.fromkeys(("429", "502", "503", "504"), 14)}
 
 
-class Lost(EtcdError):  # noqa: N818 - internal; callers see what connection.py makes of it
+class Lost(EtcdError):
     """A call that ended without a status from the server. `unsent` means that the server cannot have executed it."""
 
     def __init__(self, code: int, text: str, unsent: bool = False) -> None:

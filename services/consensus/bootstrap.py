@@ -45,7 +45,7 @@ class Start:
     is_new: bool
 
 
-class AlreadyBootstrapped(OperatorError):  # noqa: N818 - it states a condition
+class AlreadyBootstrapped(OperatorError):
     """The other members know this member as started, but its log is gone."""
 
 

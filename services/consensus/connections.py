@@ -41,7 +41,7 @@ Contexts = Callable[[], ssl.SSLContext]
 Judge = Callable[[ssl.SSLSocket, str | None], object]  # raises PeerRefused; the address is None for outgoing ones
 
 
-class Refused(Exception):  # noqa: N818 - it names an outcome
+class Refused(Exception):
     """The other member refused the connection."""
 
     def __init__(self, status: HTTPStatus, reason: str = "") -> None:

@@ -458,5 +458,5 @@ class Driver:
     _arriving: Membership
 
 
-class LogFailed(Exception):  # noqa: N818 - it states a condition
+class LogFailed(Exception):
     """Writing the log failed. The process must end, and the next one recovers from what the disk holds."""

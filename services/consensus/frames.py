@@ -88,7 +88,7 @@ class FrameType(IntEnum):
     SNAPSHOT_END = 21
 
 
-class FrameDamaged(Exception):  # noqa: N818 - it states a condition of the connection
+class FrameDamaged(Exception):
     """The received data is not a valid frame. The rest of the connection cannot be trusted."""
 
 

@@ -32,7 +32,7 @@ LEVEL: Final = "X-Quorate-Level"  # of the features that the sender knows (wire.
 REMOVED_TEXT: Final = "the member has been permanently removed from the cluster"
 
 
-class BadRequest(Exception):  # noqa: N818 - it names an outcome
+class BadRequest(Exception):
     """Invalid data instead of an HTTP request or response."""
 
 

@@ -48,7 +48,7 @@ COMPLAIN_S: Final = 10.0  # between two log lines about the same wait
 AILMENT: Final = "quorate: this member lost its log and is recovering from the others"
 
 
-class Stopped(Exception):  # noqa: N818 - it names an outcome
+class Stopped(Exception):
     """The node was asked to stop while it waited for the other members."""
 
 

@@ -56,7 +56,7 @@ class Grant:
 Ask = Callable[[str, Claim], Grant]
 
 
-class NotGranted(Exception):  # noqa: N818 - it names an outcome
+class NotGranted(Exception):
     """The member cannot grant the request now. The text has the reason, and `leader_urls` the address of the leader."""
 
     def __init__(self, text: str, leader_urls: Sequence[str] = ()) -> None:

@@ -20,7 +20,7 @@ FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
 
 
-class DirectoryInUse(Exception):  # noqa: N818 - it states a condition
+class DirectoryInUse(Exception):
     """Another process holds the lock of this directory."""
 
     def __init__(self, directory: Path) -> None:

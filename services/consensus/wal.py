@@ -51,7 +51,7 @@ STATE_RESERVE_BYTES: Final = 64 * 1024
 ENTRY_BYTES: Final = RECORD_BYTES + ALIGNMENT  # overhead of an entry beside its payload
 
 
-class NoSpace(Exception):  # noqa: N818 - it states a condition
+class NoSpace(Exception):
     """The disk has no room for another segment. Nothing was written."""
 
 

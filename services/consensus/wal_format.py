@@ -60,7 +60,7 @@ Readable = bytes | mmap.mmap
 PIECE_BYTES: Final = 1024 * 1024  # searched at a time
 
 
-class DamagedLog(Exception):  # noqa: N818 - it states a condition of the disk
+class DamagedLog(Exception):
     """An acknowledged part of the log is unreadable. The text is one sentence with file and offset."""
 
     def __init__(self, file: str, offset: int, what: str) -> None:

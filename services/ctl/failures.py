@@ -12,7 +12,7 @@ BAD_ARGUMENTS: Final = 128
 KILLED: Final = 255  # the command run by `lock` was ended by a signal; Go returns -1 for that
 
 
-class Failure(Exception):  # noqa: N818 - it names an outcome
+class Failure(Exception):
     """Ends the command with this status. The text, if any, is printed as `Error: text`."""
 
     def __init__(self, text: str, status: int = ERROR) -> None:

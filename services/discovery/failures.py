@@ -11,9 +11,9 @@ DUPLICATE: Final = "discovery: found duplicate id"
 INVALID_URL: Final = "discovery: invalid peer URL"
 
 
-class DiscoveryFailed(Exception):  # noqa: N818 - it names the outcome
+class DiscoveryFailed(Exception):
     """The discovery failed for good: no cluster will be formed. The message is one sentence."""
 
 
-class ServiceLost(Exception):  # noqa: N818 - it names the finding
+class ServiceLost(Exception):
     """The discovery service gave no valid answer; a later attempt may succeed."""

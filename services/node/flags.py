@@ -71,7 +71,7 @@ class UsageError(Exception):
     """The command line cannot be parsed. The process prints the usage and exits with 2."""
 
 
-class HelpAsked(Exception):  # noqa: N818 - it is no error
+class HelpAsked(Exception):
     """-h or --help was given."""
 
 

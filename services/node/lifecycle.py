@@ -44,7 +44,7 @@ class OperatorError(Exception):
     """A problem that only the operator can solve. The message is one sentence, without a full stop."""
 
 
-class StartAgain(Exception):  # noqa: N818 - it names what is to happen
+class StartAgain(Exception):
     """This process cannot continue, but a restart helps. The message is one sentence, without a full stop."""
 
 

@@ -28,7 +28,7 @@ _OURS: Final = re.compile(
 )
 
 
-class Taken(Exception):  # noqa: N818 - it names the finding
+class Taken(Exception):
     """Another process owns the directory."""
 
 

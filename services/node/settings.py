@@ -34,7 +34,7 @@ SECRET: Final = re.compile(r"PASS|SECRET|TOKEN|KEY|CREDENTIAL")  # occurs in var
 PEER_TIMEOUT_MS_MIN: Final = 5_000
 
 
-class Conflict(Exception):  # noqa: N818 - a fatal line of its own, not a failed verification
+class Conflict(Exception):
     """A setting is given both as a variable and as a flag."""
 
     def __init__(self, variable: str) -> None:

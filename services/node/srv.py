@@ -22,7 +22,7 @@ DNS_PORT: Final = 53
 _HOST: Final = re.compile(r"[A-Za-z0-9_-]{1,63}(?:\.[A-Za-z0-9_-]{1,63})*")
 
 
-class NoRecords(Exception):  # noqa: N818 - it names the finding
+class NoRecords(Exception):
     """The domain has no such record, or no server answers for it. The text holds the queried name and the reason."""
 
 

@@ -22,7 +22,7 @@ from quorate.node.config import Config
 _DER: Final = 2  # as `_ssl.ENCODING_DER`
 
 
-class PeerRefused(Exception):  # noqa: N818 - it names an outcome
+class PeerRefused(Exception):
     """The handshake succeeded, but the other side is not allowed to connect; the text gives the reason."""
 
 

@@ -37,7 +37,7 @@ MakeContext = Callable[[Sequence[bytes]], ssl.SSLContext]
 """A context that trusts the authorities of its files, or in their place the certificates given, in DER."""
 
 
-class Locked(ValueError):  # noqa: N818 - it names the finding
+class Locked(ValueError):
     """A private key is encrypted, and there is no way to enter a passphrase."""
 
 

@@ -22,7 +22,7 @@ REQUEST_BYTES_RECOMMENDED: Final = 10 * 1024 * 1024
 QUOTA_BYTES_RECOMMENDED: Final = 8 * 1024**3
 
 
-class Invalid(Exception):  # noqa: N818 - it completes the sentence "failed to verify flags"
+class Invalid(Exception):
     """A setting that cannot be used, in etcd's words."""
 
 

@@ -15,7 +15,7 @@ log = logs.named()
 PROBE_S: Final = 3.0
 
 
-class BadEndpoint(Exception):  # noqa: N818 - it names the finding
+class BadEndpoint(Exception):
     """An endpoint that is not host:port, or a domain without endpoints. The message is one sentence."""
 
 

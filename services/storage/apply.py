@@ -43,7 +43,7 @@ EXPIRE: Final = Struct("<qQ")  # lease id, log index of the last renewal seen
 CHECKPOINT: Final = Struct("<qQI")  # lease id, log index of the last renewal seen, seconds left
 
 
-class UnknownCommand(OperatorError):  # noqa: N818 - it names the finding
+class UnknownCommand(OperatorError):
     """The log has a command of a newer version. Skipping it would make this member differ from the others."""
 
     def __init__(self, op: int, index: int) -> None:

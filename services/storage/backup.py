@@ -35,7 +35,7 @@ WAL_BYTES_MAX: Final = 512 * 1024 * 1024
 WAL_VARIABLE: Final = "QUORATE_BACKUP_WAL_BYTES"  # overrides the limit in tests
 
 
-class NoBackup(Exception):  # noqa: N818 - it names the finding
+class NoBackup(Exception):
     """The backup could not start; the text gives the reason."""
 
 

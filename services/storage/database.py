@@ -71,11 +71,11 @@ def replaced(rows: Sequence[Row], position: int) -> int:
     return 0 if previous & 1 else previous
 
 
-class DiskFull(Exception):  # noqa: N818 - it names the finding
+class DiskFull(Exception):
     """The file system has no room for a transaction. There may be room later."""
 
 
-class HeldStill(Exception):  # noqa: N818 - it names the finding
+class HeldStill(Exception):
     """The file must not change now, because it is being copied."""
 
 

@@ -27,7 +27,7 @@ _SORT_VALUES: Final[dict[int, Callable[[kv_pb2.KeyValue], int | bytes]]] = {
 }
 
 
-class TooMuch(Exception):  # noqa: N818 - not an error: the range goes to a reader thread
+class TooMuch(Exception):
     """The pairs of a range on the main thread turned out to be large."""
 
 

@@ -167,7 +167,7 @@ RAISE: Final = (*(each.replace("TABLE", "TABLE IF NOT EXISTS") for each in LATER
 READING_FAILED: Final = (sqlite3.DatabaseError, UnicodeDecodeError)
 
 
-class DamagedDatabase(Exception):  # noqa: N818 - it names the finding
+class DamagedDatabase(Exception):
     """The file is not a database of ours, or it is damaged. The text is one sentence for the operator."""
 
 

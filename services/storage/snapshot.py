@@ -114,7 +114,7 @@ def _copy(database: Path, target: Path) -> None:
         connection.close()
 
 
-class BadImage(Exception):  # noqa: N818 - it names the finding
+class BadImage(Exception):
     """The received file is not a valid image. It is deleted, so that it is requested again."""
 
 

@@ -92,7 +92,7 @@ class EtcdError:
         return f"rpc error: code = {self.code.go_name} desc = {self.text}"
 
 
-class CallFailed(Exception):  # noqa: N818 - it names an outcome, the error itself is `error`
+class CallFailed(Exception):
     """A call failed with an error of the catalogue. Raised where the failure is found; api translates it for the
     client.
     """

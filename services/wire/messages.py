@@ -204,7 +204,7 @@ def pack_chunk(origin: Origin, number: int, commands: list[bytes]) -> bytes:
     return CHUNK.pack(member_id, incarnation, worker, len(commands), number, len(packed)) + packed
 
 
-class BadBatch(ValueError):  # noqa: N818 - it names the finding
+class BadBatch(ValueError):
     """Malformed bytes: the lengths do not add up. Everything before the first bad part is valid."""
 
 

@@ -36,7 +36,7 @@ RECIPES_LEASE: Final = 74  # of locks and campaigns
 TIMEOUT_S: Final = 20.0
 
 
-class Refused(Exception):  # noqa: N818 - it names the outcome
+class Refused(Exception):
     """A failed call, with its text and code."""
 
     def __init__(self, code: int, text: str) -> None:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 HISTORY_KEPT = 64  # a bit may also flip this far behind the last byte that is not zero
 
 
-class Waits(Exception):  # noqa: N818 - it says what a process does
+class Waits(Exception):
     """A process waits for others. It continues when it is started again."""
 
 

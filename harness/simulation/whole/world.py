@@ -23,7 +23,7 @@ class Died(BaseException):
     """A process ends in the middle of its work. Not an Exception, so that no handler catches it."""
 
 
-class Violation(AssertionError):  # noqa: N818 - it names the finding
+class Violation(AssertionError):
     """An invariant was violated."""
 
 

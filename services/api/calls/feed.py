@@ -12,7 +12,7 @@ from quorate.proto.rpc_pb2 import WatchResponse
 RESPONSES_MAX: Final = 100  # waiting here; above this the watch process holds further changes back
 
 
-class Compacted(Exception):  # noqa: N818 - etcd's word for it
+class Compacted(Exception):
     """The next changes of the feed were compacted."""
 
 

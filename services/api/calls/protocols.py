@@ -83,7 +83,7 @@ class Calls(UnaryCalls, StreamCalls, Protocol):
     """All calls that the front door can make."""
 
 
-class Failed(Exception):  # noqa: N818 - it names the outcome of a call
+class Failed(Exception):
     """The call ended with a code other than OK."""
 
     def __init__(self, code: int, message: str) -> None:

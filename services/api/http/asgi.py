@@ -17,7 +17,7 @@ Header = tuple[bytes, bytes]
 BODY_TIMEOUT_S = 60.0  # time limit for a body that did not arrive with its head
 
 
-class BodyTooLarge(Exception):  # noqa: N818 - it names the finding
+class BodyTooLarge(Exception):
     """The client sent more than the limit. `received_bytes` is the size received by then."""
 
     def __init__(self, received_bytes: int) -> None:
@@ -32,7 +32,7 @@ class BodyTooSlow(Failed):
         super().__init__(Code.DEADLINE_EXCEEDED, f"the request body did not end within {BODY_TIMEOUT_S:g} s")
 
 
-class Disconnected(Exception):  # noqa: N818 - it names the finding
+class Disconnected(Exception):
     """The client disconnected."""
 
 

@@ -39,7 +39,7 @@ _DEPTH_MAX: Final = 100  # protobuf's own limit for nested messages when it deco
 _TOKEN_MAX: Final = len(r"\uD83D\uDE00")  # the longest JSON token, except strings, that a cut can make invalid
 
 
-class BadJson(ValueError):  # noqa: N818 - it names the finding
+class BadJson(ValueError):
     """The body is not JSON, or not JSON of this message type. The text is for the client."""
 
 

@@ -96,7 +96,7 @@ def uint32(payload: bytes) -> int:
     return int(_uint32.unpack_from(payload)[0])
 
 
-class ConnectionFailure(Exception):  # noqa: N818 - RFC 9113's word is "connection error"
+class ConnectionFailure(Exception):
     """The peer violated the protocol. The answer is GOAWAY, and the connection is closed (RFC 9113, 5.4.1)."""
 
     def __init__(self, error_code: int, reason: str) -> None:
@@ -105,7 +105,7 @@ class ConnectionFailure(Exception):  # noqa: N818 - RFC 9113's word is "connecti
         self.reason = reason
 
 
-class StreamFailure(Exception):  # noqa: N818 - beside ConnectionFailure
+class StreamFailure(Exception):
     """An error of one stream. The answer is RST_STREAM, and the connection continues (RFC 9113, 5.4.2)."""
 
     def __init__(self, stream_id: int, error_code: int) -> None:

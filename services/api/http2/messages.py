@@ -12,7 +12,7 @@ prefix: Final = Struct(">BI")  # compressed flag, length
 _WINDOW_BITS: Final = {b"gzip": 31, b"deflate": 15}  # zlib's window sizes for the two containers
 
 
-class MessageRefused(Exception):  # noqa: N818 - it is an answer, not a fault of ours
+class MessageRefused(Exception):
     """The server refuses a message. Holds the status of the answer."""
 
     def __init__(self, code: int, message: str) -> None:

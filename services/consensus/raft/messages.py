@@ -120,7 +120,7 @@ class Refusal(Enum):
     UNKNOWN_MEMBER = "not a voting member"
 
 
-class ImpossibleMessage(Exception):  # noqa: N818 - it names the finding
+class ImpossibleMessage(Exception):
     """A message that breaks the rules of Raft. Processing it would violate an invariant here.
 
     The message is dropped as if it had been lost. The text describes the violation.
@@ -135,7 +135,7 @@ class OtherHistory(ImpossibleMessage):
     """
 
 
-class LostEntries(Exception):  # noqa: N818 - it names the finding
+class LostEntries(Exception):
     """The leader counts on entries that this member acknowledged and no longer has: its disk lost them.
 
     This member must not vote or acknowledge again, because a majority that includes it may miss a committed entry. Its

@@ -44,7 +44,7 @@ class GuardedPage(Protocol):
         """Raises Refused, V2Error and Failed."""
 
 
-class Refused(Exception):  # noqa: N818 - it names the outcome
+class Refused(Exception):
     """The request is answered with this status and message."""
 
     def __init__(self, status: int, message: str) -> None:
