@@ -89,6 +89,7 @@ def run_for(plan: Plan, events_max: int) -> Outcome:
 
 POWER: Final = ("power loss of a node", "power loss at a step", "power loss of all")
 CUTS: Final = ("power loss at a step",)
+LAST_COPY: Final = ("last copy",)
 NARROW: Final = Links(1, 5 * MS, 64)
 BEHIND: Final = ("full database", "kill storage")
 LATE: Final = ("stop a process", "delay", "kill api", "slow links inside")
@@ -239,6 +240,9 @@ BUGS: Final[tuple[Bug, ...]] = (
         seconds=20,
         catchup_entries=100_000,  # else the member would heal from an image by chance
     ),
+    Bug(sick.a_database_is_continued_by_its_index_alone, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),
+    Bug(sick.an_emptied_founder_votes, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),
+    Bug(sick.a_membership_newer_than_the_log_is_accepted, "here", 4, LAST_COPY, ("keys",), 3, seconds=20),
     Bug(sick.a_full_disk_raises_the_cluster_alarm, "here", 4, ("full database",), ("keys",), 3, seconds=40),
     Bug(
         sick.a_leader_with_stalled_storage_keeps_leading,

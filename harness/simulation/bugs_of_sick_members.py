@@ -1,10 +1,6 @@
 """Mistakes that let one faulty member harm others, or hide its loss, planted like those in `bugs`.
 
-Mistakes that a simulated cluster cannot show have their own tests:
-
-- SQLite's WAL-reset bug: `tests/storage/test_wal_reset.py`
-- a database of another history, and a founder with an emptied disk: `tests/cluster/test_forgetful_disks.py`
-- a membership that is newer than the log: `tests/consensus/test_forgotten.py`
+SQLite's WAL-reset bug needs real threads, so `tests/storage/test_threads.py` plants that one.
 """
 
 from __future__ import annotations
@@ -13,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus import wal_format
+from quorate.consensus import forgotten, handshake, histories, wal_format
 from quorate.consensus.fitness import Facts, Fitness
 from quorate.consensus.raft import replication
 from quorate.storage import commits
@@ -53,3 +49,18 @@ def a_leader_with_stalled_storage_keeps_leading(patch: Patch) -> None:
 def an_unwritten_sector_counts_as_rot(patch: Patch) -> None:
     """A sector of zeros should contain a single bit. The member refuses to start, although it lost nothing."""
     patch.setattr(wal_format, "SECTOR_BYTES", 1 << 30)
+
+
+def a_database_is_continued_by_its_index_alone(patch: Patch) -> None:
+    """The log may have lost the entries that the database applied, or have others in their place."""
+    patch.setattr(histories, "judge", lambda *_: histories.Verdict.SAME)
+
+
+def an_emptied_founder_votes(patch: Patch) -> None:
+    """It has the same id as before, and no memory of what it acknowledged."""
+    patch.setattr(handshake, "has_forgotten", lambda *_: False)
+
+
+def a_membership_newer_than_the_log_is_accepted(patch: Patch) -> None:
+    """The membership is the only evidence that the log lost its end."""
+    patch.setattr(forgotten, "check_end", lambda *_: None)

@@ -138,9 +138,7 @@ def restart(config: Config, segment_bytes: int) -> Start:
             wal.reset(index, term, HardState(max(state.term, term), state.vote if state.term >= term else 0, index))
         if meta.membership.index < wal.first_index() - 1:
             raise DamagedLog(str(directory / "meta.a"), 0, "the membership is older than the log's beginning")
-        if meta.membership.index > wal.last_index:
-            loss = f"the membership is as of entry {meta.membership.index}, and the log ends at {wal.last_index}"
-            raise forgotten.ForgetfulLog(directory, loss)
+        forgotten.check_end(directory, meta.membership.index, wal.last_index)
     except BaseException:
         wal.abandon()
         raise

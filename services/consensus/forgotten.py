@@ -39,6 +39,13 @@ def check_mark(directory: Path) -> None:
         raise ForgetfulLog(directory, mark.read_text(errors="replace"))
 
 
+def check_end(directory: Path, membership_index: int, last_index: int) -> None:
+    """Raise ForgetfulLog if the membership was written after an entry that the log does not have."""
+    if membership_index > last_index:
+        loss = f"the membership is as of entry {membership_index}, and the log ends at {last_index}"
+        raise ForgetfulLog(directory, loss)
+
+
 def forgive(directory: Path) -> None:
     """Remove the mark, because the operator accepts the loss."""
     mark = directory / MARK

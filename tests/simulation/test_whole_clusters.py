@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import pytest
 
 from harness.simulation.whole.node import WatchHost
-from harness.simulation.whole.plan import Fault, draw, draw_surroundings, with_people
+from harness.simulation.whole.plan import Fault, Visitor, draw, draw_surroundings, with_people
 from harness.simulation.whole.run import run
-from harness.simulation.whole.world import SECOND
+from harness.simulation.whole.world import MS, SECOND
 
 # `make sim` runs many more.
 SEEDS = range(3)
@@ -96,6 +96,14 @@ def test_a_member_with_an_old_disk_gets_all_data_again(seed: int) -> None:
     outcome = run(draw(seed, kinds=("lost past",), length=12 * SECOND).without(nodes=3))
     assert "" == outcome.violation
     assert any(kind.startswith("lost past of") for kind in outcome.faults)
+
+
+@pytest.mark.parametrize(("seed", "evidence"), [(3, "database"), (4, "membership"), (8, "other member")])
+def test_a_member_that_lost_entries_elects_no_leader_without_them(seed: int, evidence: str) -> None:
+    plan = draw(seed, kinds=("last copy",), length=20 * SECOND)
+    outcome = run(plan.without(nodes=3, visitors=(Visitor(0, "keys", seed, 50 * MS),), lease_ttl=0, rest=SECOND))
+    assert "" == outcome.violation
+    assert f"last copy, shown by the {evidence}" in outcome.faults
 
 
 def test_all_members_of_a_healthy_majority_must_serve() -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from harness.simulation.whole.bus import buses
 from harness.simulation.whole.config import NodeKnobs, peer_url
 from harness.simulation.whole.forgetting import forget
+from harness.simulation.whole.last_copy import leave_last_copy
 from harness.simulation.whole.people import root_of
 from harness.simulation.whole.rot import turn_a_bit
 from harness.simulation.whole.versions import another_version, new_feature
@@ -569,6 +570,7 @@ ATTACKS: Final[dict[str, Callable[[Attack], None]]] = {
     "lying reads": lying_reads,
     "turned bit": turned_bit,
     "lost past": forget,
+    "last copy": leave_last_copy,
     "slow links inside": slow_links_inside,
     "compaction": compaction,
     "defragmentation": defragmentation,

@@ -77,7 +77,12 @@ def _strike(attack: Attack, past: Past, place: str) -> None:
     cluster.may_rot = node.has_rotted = True
     node.switch_off(attack.rng.randint(SECOND // 10, 5 * SECOND))
     past.put_back(node, place)
-    _await(attack, place, world.now + PATIENCE + 20 * node.knobs.election_ms * 1000)
+    await_recovery(attack, place)
+
+
+def await_recovery(attack: Attack, place: str) -> None:
+    """Demand that the member gets all data again, and let other faults begin then."""
+    _await(attack, place, attack.world.now + PATIENCE + 20 * attack.node.knobs.election_ms * 1000)
 
 
 def _await(attack: Attack, place: str, until: int) -> None:

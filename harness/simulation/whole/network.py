@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from harness.simulation.whole.world import SECOND, World, below
+from quorate.consensus import handshake
 from quorate.consensus.frames import Call, CallReply, Decoder, PeerMessage, encode
 from quorate.consensus.membership import Membership
 from quorate.consensus.raft.messages import Forward
@@ -76,7 +77,7 @@ class SimNetwork:
         driver = receiver.consensus.driver
         if driver is not None and message.from_id in driver.membership.removed:
             self.by_id[message.from_id].consensus.turn_away(message.from_id)  # like the handshake of a real connection
-        else:
+        elif not (_is_exposed(sender := self.by_id[message.from_id], receiver) or _is_exposed(receiver, sender)):
             receiver.consensus.receive(message)
 
     def dialled_in_vain(self, node: SimNode, number: int) -> None:
@@ -93,6 +94,18 @@ class SimNetwork:
     def heal(self) -> None:
         self.cut.clear()
         self.clogged.clear()
+
+
+def _is_exposed(node: SimNode, witness: SimNode) -> bool:
+    """Like the handshake of a real connection: end a member with an empty log that the witness knows as started."""
+    driver, other = node.consensus.driver, witness.consensus.driver
+    if driver is None or other is None or not driver.has_empty_log:
+        return False
+    member = other.membership.members.get(node.member_id)
+    if not handshake.has_forgotten(True, member is not None and bool(member.client_urls)):
+        return False
+    node.consensus.process.now(driver.forgot, witness.member_id)
+    return True
 
 
 class NodeNetwork:

@@ -198,7 +198,7 @@ def with_versions(plan: Plan, share: float = UPGRADED) -> Plan:
 
 
 def with_losses(plan: Plan, share: float = FORGETFUL) -> Plan:
-    """Add a disk to some plans that returns, once or twice, to its state of up to a minute ago."""
+    """Add a disk to some plans that returns, a few times, to its state of up to a minute ago."""
     rng = random.Random(f"losses {plan.seed}")
     if rng.random() >= share:
         return plan
@@ -207,6 +207,8 @@ def with_losses(plan: Plan, share: float = FORGETFUL) -> Plan:
         Fault(rng.randrange(SECOND, plan.length), "lost past", int(rng.choice(durations) * SECOND), rng.getrandbits(32))
         for _ in range(rng.randint(1, 2))
     ]
+    if plan.nodes == 3:
+        more.append(Fault(rng.randrange(SECOND, plan.length // 2), "last copy", 0, rng.getrandbits(32)))
     return plan.without(faults=tuple(sorted((*plan.faults, *more))))
 
 
