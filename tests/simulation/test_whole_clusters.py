@@ -10,7 +10,7 @@ import pytest
 from harness.simulation.whole.node import WatchHost
 from harness.simulation.whole.plan import Fault, Visitor, draw, draw_surroundings, with_people
 from harness.simulation.whole.run import run
-from harness.simulation.whole.world import MS, SECOND
+from harness.simulation.whole.world import MS, SECOND, Clock, Process, World
 
 # `make sim` runs many more.
 SEEDS = range(3)
@@ -104,6 +104,18 @@ def test_a_member_that_lost_entries_elects_no_leader_without_them(seed: int, evi
     outcome = run(plan.without(nodes=3, visitors=(Visitor(0, "keys", seed, 50 * MS),), lease_ttl=0, rest=SECOND))
     assert "" == outcome.violation
     assert f"last copy, shown by the {evidence}" in outcome.faults
+
+
+def test_a_pause_that_is_ended_early_holds_no_event_back() -> None:
+    world = World(1)
+    process = Process(world, "storage", Clock(world, 0))
+    process.begin(lambda: None)
+    process.paused_until = 60 * SECOND
+    ran_at = []
+    process.now(lambda: ran_at.append(world.now))
+    world.after(SECOND, process.resume)
+    world.run(70 * SECOND)
+    assert [SECOND] == ran_at
 
 
 def test_all_members_of_a_healthy_majority_must_serve() -> None:

@@ -147,7 +147,7 @@ class SimCluster:
             node.disk.sync_delay = (1, 200)
             node.clock.change(1.0)
             for host in node.hosts:
-                host.process.paused_until = 0
+                host.process.resume()
                 host.process.steps_left = -1
             self.world.after(SECOND, node.start)
 

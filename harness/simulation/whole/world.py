@@ -128,6 +128,7 @@ class Process:
         self.on_end: Callable[[BaseException | None], None] = lambda _why: None
         self.after_event: Callable[[], None] = lambda: None
         self._busy_until = 0
+        self._held: list[tuple[int, Callable[..., None], tuple[Any, ...]]] = []  # events that came during a pause
 
     def time(self) -> float:
         """Its clock now."""
@@ -166,6 +167,16 @@ class Process:
             self.life += 1
             self.on_end(why)
 
+    def resume(self) -> None:
+        """End a pause before its time."""
+        self.paused_until = 0
+        self._release()
+
+    def _release(self) -> None:
+        held, self._held = self._held, []
+        for event in held:
+            self.world.plan(self.world.now, self, *event)
+
     def soon(self, delay: int, callback: Callable[..., None], *arguments: Any) -> None:
         """Call `callback` in this process after `delay`, unless it has ended by then."""
         world = self.world
@@ -184,8 +195,13 @@ class Process:
         now = world.now
         if life != self.life:
             return
-        if self._busy_until > now or self.paused_until > now:
-            world.plan(max(self._busy_until, self.paused_until), self, life, callback, arguments)
+        if self.paused_until > now:
+            if not self._held:
+                world.at(self.paused_until, self._release)
+            self._held.append((life, callback, arguments))
+            return
+        if self._busy_until > now:
+            world.plan(self._busy_until, self, life, callback, arguments)
             return
         world.events += 1
         world.trace = crc32(self.label, world.trace ^ now & 0xFFFFFFFF)
