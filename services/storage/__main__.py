@@ -7,7 +7,7 @@ import sqlite3
 import sys
 from pathlib import Path
 
-from quorate.node import lifecycle, logs, quarantine
+from quorate.node import lifecycle, logs, memory, quarantine
 from quorate.node.clock import Clock
 from quorate.node.config import Config
 from quorate.node.lasting import Lasting
@@ -87,6 +87,7 @@ def serve(config: Config, *, is_anew: bool) -> Path | None:
     endpoint = Endpoint(config.run_path, Address(Part.STORAGE))
     service = Service(state, endpoint, config, clock, log, is_anew=is_anew)
     lifecycle.on_stop(service.stop)
+    memory.release()
     try:
         service.run()
     finally:

@@ -70,7 +70,7 @@ class Answers:
     @property
     def is_late(self) -> bool:
         """Large answers can be sent, or wait for room in a channel."""
-        return any(answer.flow.can_advance for answer in self._late)
+        return bool(self._late) and any(answer.flow.can_advance for answer in self._late)
 
     def reply(self, origin: Origin, number: int, results: Sequence[Answer]) -> None:
         """Answer a chunk. Results that are not ready yet are sent later."""

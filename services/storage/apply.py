@@ -42,6 +42,8 @@ OPS: Final = frozenset(Op)
 EXPIRE: Final = Struct("<qQ")  # lease id, log index of the last renewal seen
 CHECKPOINT: Final = Struct("<qQI")  # lease id, log index of the last renewal seen, seconds left
 
+_pack_result: Final = RESULT.pack
+
 
 class UnknownCommand(OperatorError):
     """The log has a command of a newer version. Skipping it would make this member differ from the others."""
@@ -73,6 +75,7 @@ class Applier:
         self.headers = headers
         self.quota_bytes = quota_bytes
         self.now = 0.0
+        self.is_awaited = True  # set by the loop; False: the chunk is of another member, and its results are dropped
         self.wants_space_alarm = False  # this member reached its quota; the loop proposes the alarm
         self.disk_is_full = False  # set by `commits`: only this member refuses requests that need disk space
         self.counts = dict.fromkeys(("put", "delete", "txn", "range"), 0)
@@ -102,7 +105,7 @@ class Applier:
         }
 
     def chunk(self, chunk: Chunk) -> list[bytes | OutOfSpace]:
-        """Apply the commands of a chunk. Returns their results in order."""
+        """Apply the commands of a chunk. Returns their results in order, which are complete only if `is_awaited`."""
         alarms = self.alarms
         self._guarded = alarms.is_out_of_space or alarms.is_corrupt or self._may_reach_quota(chunk)
         commands = self._commands
@@ -140,7 +143,8 @@ class Applier:
                 assert not self.store.sub, "a command that cannot be read has changed nothing"
                 results.append(MALFORMED)
             else:
-                results.append(RESULT.pack(0, len(answer)) + answer if isinstance(answer, bytes) else answer)
+                if self.is_awaited:
+                    results.append(_pack_result(0, len(answer)) + answer)
             if records and store.revision != revision:
                 user = self.judge.caller(identity).name if judged else ""
                 store.moments.note(revision + 1, unix_s, user, op)
@@ -169,7 +173,7 @@ class Applier:
         self.put_bytes += len(body)
         if self._guarded:
             self._check_space()
-        return self.headers.of_change(revision_field)
+        return self.headers.of_change(revision_field) if self.is_awaited else b""
 
     def _put_message(self, body: bytes) -> bytes:
         request = rpc_pb2.PutRequest.FromString(body)

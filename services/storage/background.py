@@ -14,6 +14,8 @@ from quorate.storage.vacuum import Vacuum
 from quorate.wire import system
 
 BUSY_SECONDS: Final = 0.01  # if batches come closer together, there is no idle time between them
+# The sync of a checkpoint delays the syncs of the log. A defragmentation causes many, so they are small under load.
+BUSY_WAL_BYTES: Final = 512 * 1024
 
 
 class Background:
@@ -57,11 +59,15 @@ class Background:
     @property
     def is_resting(self) -> bool:
         """Whether batches keep arriving and a slice of the work that is due was just done."""
-        if self._applier.now - self.received_at >= BUSY_SECONDS:
+        if not self._is_busy:
             return False
         if self._vacuum.is_due:
             return self._vacuum.rest.is_on
         return self._compaction.is_due and self._compaction.rest.is_on
+
+    @property
+    def _is_busy(self) -> bool:
+        return self._applier.now - self.received_at < BUSY_SECONDS
 
     def _advance_compaction(self) -> bool:
         compaction, commits = self._compaction, self._commits
@@ -87,5 +93,7 @@ class Background:
         except DiskFull as finding:
             self._commits.bear_full_disk(finding)
             return
+        if self._is_busy:
+            self._database.hasten_checkpoint(BUSY_WAL_BYTES)
         if not self._vacuum.is_due:
             self._answers.defragmented()

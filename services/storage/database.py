@@ -42,8 +42,11 @@ ROW_BYTES: Final = 160  # size of a pending row besides its key and blob
 TRANSACTION_BYTES: Final = 4 * schema.PAGE_BYTES  # what it adds to the WAL besides rows: pages written again
 CHECKPOINT_WAL_BYTES: Final = 16 * 1024 * 1024  # above this size a checkpoint is due: tens of milliseconds of writing
 PENDING_BYTES_MAX: Final = 64 * 1024 * 1024  # above this size the loop waits for a running checkpoint
+INSERT_ROWS: Final = 16  # in one statement, which saves a third of the time
 
-_INSERT: Final = "INSERT INTO history VALUES (?, ?, ?, ?, ?)"
+# OR FAIL needs no statement journal. After an error the whole transaction is rolled back anyway.
+_INSERT: Final = "INSERT OR FAIL INTO history VALUES (?, ?, ?, ?, ?)"
+_INSERTS: Final = [_INSERT + ", (?, ?, ?, ?, ?)" * further for further in range(INSERT_ROWS)]
 _UPDATE_STATE: Final = (
     "UPDATE state SET applied_index = ?, applied_term = ?, revision = ?,"
     " scheduled_compact_revision = ?, finished_compact_revision = ?, crc = ?"
@@ -53,6 +56,9 @@ _BLOB: Final = "SELECT kv, crc, prev FROM history WHERE id = ?"
 _BLOBS: Final = (
     "SELECT h.id, h.kv, h.crc, h.prev FROM json_each(?) AS wanted CROSS JOIN history AS h ON h.id = wanted.value"
 )
+
+# Without an adapter, sqlite3 searches for one at each bytes parameter, which takes a quarter of an insert's time.
+sqlite3.register_adapter(bytes, bytes.__bytes__)
 
 
 def replaced(rows: Sequence[Row], position: int) -> int:
@@ -183,11 +189,13 @@ class Database:
 
     def _insert(self) -> None:
         self._begin()
-        rows = self.pending[self._inserted :]
-        sealed = [
-            (record, previous, seal_of(record, previous, blob), key, blob) for record, previous, key, blob in rows
-        ]
-        self.connection.executemany(_INSERT, sealed)
+        pending, execute = self.pending, self.connection.execute
+        for start in range(self._inserted, len(pending), INSERT_ROWS):
+            values: list[int | bytes] = []
+            rows = pending[start : start + INSERT_ROWS]
+            for record, previous, key, blob in rows:
+                values += (record, previous, seal_of(record, previous, blob), key, blob)
+            execute(_INSERTS[len(rows) - 1], values)
         self._inserted = len(self.pending)
 
     def commit(self) -> None:
@@ -281,6 +289,11 @@ class Database:
         keeps it.
         """
         self._wal_bytes += size
+
+    def hasten_checkpoint(self, wal_bytes_max: int) -> None:
+        """Make a checkpoint due already if the WAL has grown by more than this."""
+        if self._wal_bytes > wal_bytes_max:
+            self._wal_bytes += CHECKPOINT_WAL_BYTES
 
     def start_checkpoint(self) -> None:
         """Begin to make the committed state durable. Do not commit until `checkpoint_is_running` is false."""

@@ -44,6 +44,12 @@ class KeyIndex:
         """Live keys of the interval in order. If `behind` is given, only those after it."""
         return _between(self.live, key, range_end, behind)
 
+    def live_slice(self, key: bytes, range_end: bytes, behind: bytes | None, count: int) -> list[bytes]:
+        """The first `count` of `live_keys`, copied at once."""
+        first, last = self.span(key if behind is None else behind + b"\0", range_end)
+        keys: list[bytes] = self.live[first : min(last, first + count)]
+        return keys
+
     def dead_keys(self, key: bytes, range_end: bytes, behind: bytes | None = None) -> Iterator[bytes]:
         """Dead keys of the interval in order. If `behind` is given, only those after it."""
         return _between(self.dead, key, range_end, behind)

@@ -27,7 +27,7 @@ class KeyList:
         """Add live records."""
         known, known_before = self._store.known_rows
         rows = list(map(known.get, records))
-        if None not in rows:
+        if all(rows):
             self._parts.append(b"".join(rows))  # type: ignore[arg-type]
             return
         for record, row in zip(records, rows, strict=True):

@@ -44,7 +44,8 @@ REWINDS_MAX: Final = 8  # revisions whose later changes are cached, for the next
 REWIND_KEYS_MAX: Final = 100_000
 REWOUND_REVISIONS_MIN: Final = 1000  # within this distance an interval is rewound, however few keys it has
 
-_PREVIOUS: Final = "SELECT prev FROM history WHERE id = ?"
+_MOD_STARTS: Final = [MOD_TAG + bytes((low | 0x80,)) for low in range(0x80)]
+_FIRST_VERSION: Final = VERSION_TAG + varint(1)
 _CHANGED: Final = "SELECT key, prev FROM history WHERE id >= ? AND id < ? ORDER BY id DESC"
 WALK_STEPS: Final = 1000
 # From one record of a key back to the first record below a bound, or back by a number of steps.
@@ -90,6 +91,8 @@ class Store:
         self._recent_old: dict[int, bytes] = {}
         self._facts: dict[bytes, Facts] = {}  # of the newest record of keys that were written more than once
         self._facts_old: dict[bytes, Facts] = {}
+        # Each generation has the facts of all keys that were overwritten since this record id.
+        self._facts_since = self._facts_old_since = self.main << MAIN_SHIFT
         self._rows: dict[int, bytes] = {}  # by record: see `key_lists`
         self._rows_old: dict[int, bytes] = {}
         self._recent_bytes = 0
@@ -99,26 +102,26 @@ class Store:
 
     def put(self, key: bytes, key_field: bytes, value_field: bytes, lease_field: bytes) -> int:
         """Make a record of `key` from its encoded fields. Returns the id of the key's previous record, 0 for none."""
-        main = self.main
         sub = self.sub
         self.sub = sub + 1
-        record = main << MAIN_SHIFT | sub << 1
+        record = self.main << MAIN_SHIFT
+        if sub:
+            record |= sub << 1
         index = self.index
         previous = index.newest.get(key, 0)
         if previous and not previous & 1:
             create_field, version = self._facts.get(key) or self.facts(key, previous)
             version += 1
             self._facts[key] = (create_field, version)
+            version_field = VERSION_TAG + varint(version)
         else:
             create_field = CREATE_TAG + self.mod_field[1:]  # the same number
-            version = 1
+            version_field = _FIRST_VERSION
             index.live.add(key)
             if previous:
                 index.dead.remove(key)
         index.newest[key] = record
-        key_value = (
-            key_field + create_field + self.mod_field + VERSION_TAG + varint(version) + value_field + lease_field
-        )
+        key_value = b"".join((key_field, create_field, self.mod_field, version_field, value_field, lease_field))
         blob = BLOB_TAG + varint(len(key_value)) + key_value
         self._recent[record] = blob
         size = len(blob)
@@ -149,11 +152,13 @@ class Store:
     def finish(self) -> None:
         """End the transaction. If it changed anything, its revision becomes the current one."""
         if self.sub:
-            self.revision = self.main
-            self.main += 1
-            self.mod_field = MOD_TAG + varint(self.main)
+            self.revision = self.database.marks.revision = self.main
+            self.main = main = self.main + 1
             self.sub = 0
-            self.database.marks.revision = self.revision
+            if main & 0x7F and main > 0x7F:  # only the first byte of the varint changes
+                self.mod_field = _MOD_STARTS[main & 0x7F] + self.mod_field[2:]
+            else:
+                self.mod_field = MOD_TAG + varint(main)
 
     @property
     def seen_revision(self) -> int:
@@ -171,6 +176,7 @@ class Store:
             self._recent_bytes = database.pending_bytes
         if len(self._facts) > FACTS_MAX:
             self._facts_old, self._facts = self._facts, {}
+            self._facts_old_since, self._facts_since = self._facts_since, self.main + 1 << MAIN_SHIFT
         if len(self._rows) > FACTS_MAX:
             self._rows_old, self._rows = self._rows, {}
 
@@ -208,10 +214,14 @@ class Store:
         """The facts of a live key. `record` is its newest record."""
         facts = self._facts.get(key)
         if facts is None:
-            row = self._rows.get(record) or self._rows_old.get(record)
-            facts = self._facts_old.pop(key, None) or facts_of(row or self.blob(record), len(key))
+            facts = self._facts_old.pop(key, None) or self._find_facts(key, record)
             self._facts[key] = facts
         return facts
+
+    def _find_facts(self, key: bytes, record: int) -> Facts:
+        if record >= self._facts_old_since:  # so recent that an overwrite would be remembered: it created the key
+            return CREATE_TAG + varint(record >> MAIN_SHIFT), 1
+        return facts_of(self._rows.get(record) or self._rows_old.get(record) or self.blob(record), len(key))
 
     @property
     def known_rows(self) -> tuple[Mapping[int, bytes], Mapping[int, bytes]]:

@@ -71,10 +71,10 @@ class Scan:
     def _next_keys(self) -> list[bytes]:
         request = self.request
         index = self._store.index
-        keys = index.live_keys(request.key, request.range_end, self._behind)
+        interval = request.key, request.range_end, self._behind
+        slice_ = index.live_slice(*interval, SLICE_KEYS)
         if self._has_dead:
-            keys = merge(keys, index.dead_keys(request.key, request.range_end, self._behind))
-        slice_ = list(islice(keys, SLICE_KEYS))
+            slice_ = list(islice(merge(slice_, index.dead_keys(*interval)), SLICE_KEYS))
         self._behind = slice_[-1] if slice_ else None
         return slice_
 

@@ -348,7 +348,8 @@ def marks(connection: sqlite3.Connection) -> tuple[int, int, int, int, int]:
 
 def check_records(connection: sqlite3.Connection, revision: int) -> None:
     """DamagedDatabase if a record lies outside the range of revisions."""
-    oldest, newest = connection.execute("SELECT min(id), max(id) FROM history").fetchone()
+    ends = "SELECT (SELECT min(id) FROM history), (SELECT max(id) FROM history)"  # one SELECT would scan the table
+    oldest, newest = connection.execute(ends).fetchone()
     if newest is not None and not 0 < oldest <= newest < revision + 1 << MAIN_SHIFT:
         raise DamagedDatabase("the database is damaged: a record is of no revision")
 

@@ -17,7 +17,7 @@ from quorate.storage.schema import DamagedDatabase
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
-ROWS_AT_ONCE: Final = 500
+ROWS_AT_ONCE: Final = 128
 PAUSE_SECONDS: Final = 0.002
 INSTRUCTIONS: Final = 100_000  # of SQLite's virtual machine between two checks whether to stop
 _ROWS: Final = "SELECT id, prev, crc, key, kv FROM history WHERE id > ? ORDER BY id LIMIT ?"

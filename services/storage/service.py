@@ -378,10 +378,11 @@ class Service:
             try:
                 for chunk in chunks_of(body[ENTRY.size :]):
                     self.applier.index = index
+                    is_own = self.applier.is_awaited = chunk.origin.member_id == member_id
                     results = self.applier.chunk(chunk)
                     if self.state.auth.epoch != self._auth_epoch:
                         self._tell_auth()
-                    if chunk.origin.member_id == member_id:
+                    if is_own:
                         self.answers.reply(chunk.origin, chunk.number, results)
             except BadBatch as finding:  # all members meet the same error
                 self._log.error("an entry cannot be read to its end", index=index, reason=str(finding))

@@ -67,6 +67,7 @@ class State:
         assert {kind for kind, _ in alarms} <= {rpc_pb2.NOSPACE, rpc_pb2.CORRUPT}, "an alarm of no kind"
         self.alarms = Alarms(alarms)
         self.v2: V2Store[Any] = v2_tables.load(self.database.connection)
+        execute("PRAGMA shrink_memory")  # the cache is full of pages that only a start reads
 
     def commit(self) -> None:
         """Write everything applied so far as one transaction."""

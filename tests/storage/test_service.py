@@ -14,7 +14,7 @@ import pytest
 
 from quorate.node import logs
 from quorate.proto import rpc_pb2
-from quorate.storage import corruption, mvcc, ranges, scrub, service
+from quorate.storage import background, corruption, mvcc, ranges, scrub, service
 from quorate.storage.service import Service
 from quorate.storage.state import State
 from quorate.wire import errors, system
@@ -287,6 +287,19 @@ def test_a_defragmentation_does_not_interrupt_other_work(ring: Ring) -> None:
     assert [(0, 0, b""), (1, 0)] == [(heard[0][2], *heard[0][3][0]), (heard[1][2], heard[1][3][0][0])]
     database = ring.state.database
     assert database.size_bytes == database.size_in_use_bytes < 200_000
+
+
+@pytest.mark.parametrize("is_busy", [True, False])
+def test_a_defragmentation_beside_requests_syncs_in_small_steps(ring: Ring, monkeypatch, is_busy: bool) -> None:
+    monkeypatch.setattr(background, "BUSY_SECONDS", 1e9 if is_busy else -1)
+    for number in range(10):
+        ring.entry(*[put(b"k%d" % number, b"v" * 2000)] * 100)
+    ring.results(10)
+    compact(ring, 1001)
+    assert 0 == ring.state.database.durable_index
+    ring.read(pack_command(Op.DEFRAGMENT, b""), number=8, kind=Kind.LOCAL)
+    ring.results()
+    assert is_busy == (ring.state.database.durable_index > 0)
 
 
 def test_many_free_pages_are_released_after_a_start(ring: Ring) -> None:
