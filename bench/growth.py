@@ -13,12 +13,12 @@ from urllib.request import ProxyHandler, build_opener
 
 from bench import engine, http2, load, messages
 from bench.cases import BIG_QUOTA, LIST_PREFIX, MIB, list_key, preload
-from bench.maintenance_cases import CALL_S_MAX, PUT_RATE, download
+from bench.maintenance_cases import CALL_S_MAX, PUT_RATE, download, wait_until_idle
 from harness import servers
 
 VALUE: Final = bytes(range(16))
 REWRITTEN_SHARE: Final = 10  # one key of so many gets a second version, which the compaction deletes
-IDLE_S: Final = 4.0
+IDLE_S: Final = 10.0
 CONNECTIONS: Final = 20
 LISTS: Final = 200
 CLICKS: Final = (  # the console's requests for a person who opens folders, searches, and looks at the cluster
@@ -86,6 +86,7 @@ def measure(keys: int, parent: Path) -> dict[str, float]:
         preload(node, keys // REWRITTEN_SHARE, VALUE)
         compact = messages.number(1, node.status()["revision"]) + messages.number(2, 1)
         click(node, ("status",))  # the first request loads the web framework
+        wait_until_idle(cluster)
         puts = {"nothing": beside_puts(node, lambda: time.sleep(IDLE_S))[1]}
         puts["the console"] = beside_puts(node, lambda: click(node))[1]
         for name, work in (

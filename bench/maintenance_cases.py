@@ -31,6 +31,7 @@ FLAGS: Final = (
 CALL_S_MAX: Final = 600.0
 ADDING_S: Final = 15.0  # of puts while members are added and removed
 DEFRAGMENT_S: Final = 12.0  # of puts around a defragmentation, which must finish in this time
+IDLE_CPU_SHARE: Final = 0.08  # of one core
 POLITE: Final = 10  # niceness of processes that would run on another machine: the client of a backup, a new member
 
 
@@ -65,11 +66,24 @@ def _kept(context: Context, name: str, megabytes: int) -> servers.Cluster:
     return cluster
 
 
+def wait_until_idle(cluster: servers.Cluster) -> None:
+    """Wait for the end of work in the background, such as the checks after a start, which would spoil an idle p99."""
+
+    def is_idle() -> bool:
+        before = cluster.usage().cpu_seconds
+        time.sleep(1.0)
+        return cluster.usage().cpu_seconds - before < IDLE_CPU_SHARE
+
+    servers.wait_until(is_idle, CALL_S_MAX, "the server does not become idle")
+
+
 @contextmanager
 def _stored(context: Context) -> Iterator[servers.Cluster]:
     """A running node with the data, the same in all rounds."""
     cluster = _kept(context, "stored", context.megabytes)
     try:
+        if not context.quick:
+            wait_until_idle(cluster)
         yield cluster
     finally:
         cluster.stop()
