@@ -29,7 +29,7 @@ from quorate.consensus.snapshots import Snapshots
 from quorate.consensus.stand_in import StandIn
 from quorate.consensus.wal import SEGMENT_BYTES, NoSpace
 from quorate.consensus.wal_format import DamagedLog
-from quorate.node import flags, lifecycle, logs, tls, tls_contexts
+from quorate.node import flags, lifecycle, logs, memory, tls, tls_contexts
 from quorate.node.config import Config
 from quorate.node.lifecycle import OperatorError, StartAgain
 from quorate.node.places import CALLS_SOCKET
@@ -77,6 +77,7 @@ async def main(config: Config) -> None:
     peers.on_client = ClientCalls(config.run_path / CALLS_SOCKET).take
     peers.start(listeners)
     driver.start(process, config.api_workers, hasten=start.is_new or config.initial_election_tick_advance)
+    memory.release()
     watching = [loop.create_task(process.round_trips.watch())]
     if expiry is not None:
         watching.append(loop.create_task(expiry.watch()))

@@ -14,7 +14,7 @@ from quorate.node.directories import sync_directory
 from quorate.node.room import is_full
 from quorate.wire import system
 
-ZEROS: Final = bytes(1 << 20)
+ZEROS: Final = bytes(1 << 15)  # written at once; Linux caches larger writes in units that slow every later sync
 SPARE: Final = "spare.tmp"
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import gc
 import inspect
 import os
 import resource
@@ -25,7 +24,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorate.node import config as configuration
-from quorate.node import init_system, logs, profiling
+from quorate.node import init_system, logs, memory, profiling
 from quorate.node.config import Config
 from quorate.node.places import FATAL_FILE, SUPERVISOR_PID_VARIABLE, WORKER_VARIABLE
 
@@ -53,8 +52,7 @@ def run(service: str, main: Main) -> None:
     _end_with_parent()
     config = configuration.load()
     logs.start(config, service)
-    _tune_garbage_collection()
-    _return_free_memory()
+    memory.prepare()
     _raise_descriptor_limit()
     if config.memory_mlock and service in LOCKED:
         _lock_memory()
@@ -134,6 +132,7 @@ def stop_event() -> asyncio.Event:
 
 def ready_to_serve(config: Config) -> None:
     """Announce that clients are served: log the line that scripts wait for, and send READY=1 to the init system."""
+    memory.release()
     log = logs.named()
     log.info("ready to serve client requests", urls=config.listen_client_urls, name=config.name)
     address = os.environ.get(init_system.NOTIFY_VARIABLE)
@@ -160,22 +159,6 @@ def _run_loop(program: Coroutine[None, None, None]) -> None:
     import uvloop
 
     uvloop.run(program)
-
-
-def _tune_garbage_collection() -> None:
-    """Run full garbage collections rarely. Most objects are freed by reference counting, and a large heap means long
-    pauses.
-    """
-    gc.collect()
-    gc.freeze()
-    gc.set_threshold(100_000, 50, 1000)
-
-
-def _return_free_memory() -> None:
-    """Return the memory that the imports have freed to the system. By default glibc keeps most of it."""
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)  # only glibc has it
-    if trim is not None:
-        trim(0)
 
 
 def _raise_descriptor_limit() -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 import binascii
 import os
 import re
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -79,6 +78,8 @@ def file_of(content: bytes) -> Iterator[str]:
             file.flush()
             yield f"/proc/self/fd/{file.fileno()}"
     else:
+        import tempfile  # costs each process half a megabyte
+
         with tempfile.NamedTemporaryFile() as file:
             file.write(content)
             file.flush()

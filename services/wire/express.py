@@ -147,8 +147,7 @@ class Express:
         """Collect pending events. Returns True if the inbox of libzmq has one."""
         if not self._events:
             self._events = self._loop.poll(0)
-        inbox = self._inbox
-        return any(descriptor == inbox for descriptor, _ in self._events)
+        return self._inbox in dict(self._events)
 
     def receive(self, take: Callable[[zmtp.Frame], bool]) -> None:
         """Pass every frame that has arrived to `take`. `take` returns False for a frame whose predecessors are missing.

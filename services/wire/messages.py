@@ -228,16 +228,17 @@ def commands_of(packed: bytes) -> Iterator[tuple[int, bytes, bytes]]:
     """The commands of a chunk as (op, identity, body), in order; BadBatch if the chunk is malformed."""
     position = 0
     end = len(packed)
+    unpack, head_bytes = COMMAND.unpack_from, COMMAND.size
     while position < end:
         try:
-            op, _flags, identity_length, body_length = COMMAND.unpack_from(packed, position)
+            op, _flags, identity_length, body_length = unpack(packed, position)
         except StructError as error:
             raise BadBatch("a chunk is not the sum of its commands") from error
-        position += COMMAND.size
+        position += head_bytes
         body = position + identity_length
         if (after := body + body_length) > end:
             raise BadBatch("a chunk is not the sum of its commands")
-        yield op, packed[position:body], packed[body:after]
+        yield op, packed[position:body] if identity_length else b"", packed[body:after]
         position = after
 
 

@@ -45,6 +45,7 @@ class Connection:
         self._strain = Strain()
         self.receiver = Receiver(limits, self.streams, self.sender, self._strain)
         self._limits = limits
+        self._quick_max = min(frames.FRAME_BYTES_DEFAULT - PREFIX_BYTES, limits.message_bytes_max)
         self._heads = HeadDecoder(limits, unary)
         self._keepalive = Keepalive(limits, now)
         self._now = now
@@ -93,7 +94,6 @@ class Connection:
                 return
         known, streams, receiver = self._heads.known, self.streams.open, self.receiver
         streams_max = self._limits.concurrent_streams_max
-        quick_max = min(frames.FRAME_BYTES_DEFAULT - PREFIX_BYTES, self._limits.message_bytes_max)
         received = 0
         is_between_blocks = not self._awaits_settings and self._block is None
         while end - position >= frames.FRAME_HEADER_BYTES:
@@ -120,7 +120,7 @@ class Connection:
                         and data_stop <= end
                         and receiver.last_stream_id < stream_id <= receiver.stream_id_ceiling
                         and stream_id & 1
-                        and length <= quick_max
+                        and length <= self._quick_max
                         and len(streams) < streams_max
                     ):
                         receiver.last_stream_id = stream_id
@@ -144,7 +144,8 @@ class Connection:
                 self._on_frame(word & 0xFF, flags, stream_id, data[start:stop])
                 is_between_blocks = not self._awaits_settings and self._block is None
             position = stop
-        self._rest = data[position:]
+        if position < end:
+            self._rest = data[position:]
         if received:
             receiver.count_received(received)
 

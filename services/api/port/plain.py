@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from email.utils import formatdate
 from typing import Final
 from urllib.parse import unquote
+from wsgiref.handlers import format_date_time
 
 from quorate.api.calls import faults
 from quorate.api.http.asgi import App, Disconnected, Header, Message, Scope, respond_text
@@ -207,7 +207,7 @@ def head_block(message: Message) -> bytes:
     headers: Iterable[Header] = message.get("headers", ())
     status = message["status"]
     block = _STATUSES.get(status) or literal(_STATUS, b"%d" % status)
-    for name, value in ((b"date", formatdate(usegmt=True).encode()), *headers):
+    for name, value in ((b"date", format_date_time(None).encode()), *headers):
         lower = name.lower()
         if lower not in _OF_HTTP1:
             block += literal(lower, value)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Final
 
 from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
@@ -27,6 +28,9 @@ from quorate.wire.requests import (
     put_cost,
     txn_cost,
 )
+
+_PUT: Final = int(Op.PUT)  # looking up a member of an enum is slow in Python 3.11
+_RANGE: Final = int(Op.RANGE)
 
 
 def is_serializable(request: TxnRequest) -> bool:
@@ -73,7 +77,7 @@ class KV:
         lane = ring.local if is_serializable else ring.reads
         if context.identity:
             done = partial(self._read, lane, Op.RANGE, body, context, done, expires_at)
-        ring.add(lane, Op.RANGE, body, done, expires_at, context.identity)
+        ring.add(lane, _RANGE, body, done, expires_at, context.identity)
 
     def put(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         quota = self._quota
@@ -87,7 +91,7 @@ class KV:
             and quota.refuses(put_cost(request.key, request.value), done, expires_at)
         ):
             return
-        self._ring.add(self._ring.writes, Op.PUT, body, done, expires_at, context.identity)
+        self._ring.add(self._ring.writes, _PUT, body, done, expires_at, context.identity)
 
     def delete_range(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         check_delete(DeleteRangeRequest.FromString(body))
