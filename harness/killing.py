@@ -13,6 +13,7 @@ import subprocess
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import cache
+from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -79,7 +80,14 @@ def run_killed(place: Place, command: Sequence[str], environment: Mapping[str, s
 
 
 def spread(found: Sequence[Place], count: int) -> list[Place]:
-    """`count` places, evenly spread from first to last."""
+    """`count` places, evenly spread from first to last. A long run of one call counts as three places, so that filling
+    a file does not crowd out the renames and syncs.
+    """
+    runs = [list(run) for _, run in groupby(found, key=lambda place: place.call)]
+    return _evenly([place for run in runs for place in _evenly(run, 3)], count)
+
+
+def _evenly(found: Sequence[Place], count: int) -> list[Place]:
     if len(found) <= count:
         return list(found)
     return [found[round(number * (len(found) - 1) / (count - 1))] for number in range(count)]

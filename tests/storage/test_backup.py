@@ -94,3 +94,11 @@ def test_damage_ends_a_backup_and_is_reported(member: Member, listener: socket.s
 def test_no_backup_starts_without_a_receiver(member: Member, tmp_path: Path) -> None:
     with pytest.raises(backup.NoBackup):
         backup.begin(member.path, str(tmp_path / "nobody"), b"", pytest.fail)
+
+
+def test_a_backup_imports_nothing_from_the_working_directory(member, listener, tmp_path, monkeypatch) -> None:
+    (tmp_path / "sqlite3.py").write_text("raise SystemExit('a module of the working directory')")
+    monkeypatch.chdir(tmp_path)
+    backup.begin(member.path, listener.getsockname(), b"", pytest.fail)
+    stream, _ = listener.accept()
+    assert VALUE in content_of(received(stream))
