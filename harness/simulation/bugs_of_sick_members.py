@@ -12,6 +12,7 @@ import pytest
 from quorate.consensus import forgotten, handshake, histories, wal_format
 from quorate.consensus.fitness import Facts, Fitness
 from quorate.consensus.raft import replication
+from quorate.consensus.raft.core import RaftCore
 from quorate.storage import commits
 
 Patch = pytest.MonkeyPatch
@@ -64,3 +65,8 @@ def an_emptied_founder_votes(patch: Patch) -> None:
 def a_membership_newer_than_the_log_is_accepted(patch: Patch) -> None:
     """The membership is the only evidence that the log lost its end."""
     patch.setattr(forgotten, "check_end", lambda *_: None)
+
+
+def a_leader_ignores_what_its_database_applied(patch: Patch) -> None:
+    """It sends no image beyond its commit index, which cannot grow until the follower has that image."""
+    patch.setattr(RaftCore, "recall_commit", lambda *_: None)

@@ -443,6 +443,7 @@ class Driver:
             self.proposals.propose_held(self._propose, self._term_at_risk())
         self._retention.trim_cache()
         stream = self.stream
+        stream.recall_commit()
         self.is_overloaded = self._retention.lags(stream.applied_index)
         if stream.is_open:
             durable = min(stream.durable_index, stream.applied_index)

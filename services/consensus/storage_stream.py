@@ -129,6 +129,10 @@ class StorageStream:
             Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, start + 1, core.commit_index)
         )
 
+    def recall_commit(self) -> None:
+        """Tell the core the last entry that the database had when storage connected."""
+        self._core.recall_commit(*self._applied)
+
     @property
     def awaits_cluster_index(self) -> bool:
         """True if the database is ahead of the log, and only a quorum can confirm that it has the same history."""

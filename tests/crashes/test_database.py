@@ -73,8 +73,9 @@ class World:
                 member.delete(key)
             else:
                 member.put(key, rng.randbytes(rng.choice((3, 100, 3000))))
-        if rng.random() < 0.2 and member.state.store.revision > 20:
-            member.compact(rng.randrange(max(1, member.state.store.compact_revision), member.state.store.revision))
+        store = member.state.store
+        if rng.random() < 0.2 and store.revision > max(20, store.compact_revision):
+            member.compact(rng.randint(max(1, store.compact_revision + 1), store.revision))
 
     def run(self, images_max: int) -> None:
         for _ in range(COMMITS):

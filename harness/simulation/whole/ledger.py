@@ -172,7 +172,8 @@ class Ledger:
                 continue
             terms.extend([-1] * (index - len(terms)))
             terms.append(term)
-        if core.role is Role.LEADER and commit >= len(terms) - 1:
+        is_recalled = core.awaits_commit and commit in self.chain  # a storage has applied it before
+        if core.role is Role.LEADER and commit >= len(terms) - 1 and not is_recalled:
             term = core.term_at(commit) or 0
             demand(term == core.term, "an entry of an older term was committed by counting")
             self._check_quorum(node, core, commit, term)

@@ -326,6 +326,15 @@ class RaftCore:
         while handed and handed[0][0] <= index:
             state.handed_bytes -= handed.popleft()[1]
 
+    def recall_commit(self, index: int, term: int) -> None:
+        """Storage applied this entry before a restart, so it is committed, although the disk has an older commit index.
+
+        A new leader may have no other way to learn this: if its majority needs a snapshot, it commits nothing until it
+        has sent one, and the snapshot is at this index. Other members learn the commit index from their leader.
+        """
+        if self.awaits_commit and self.term_at(index) == term:
+            self._state.advance_commit(index)
+
     def replay_from(self, applied_index: int) -> None:
         """Storage restarted with all entries up to `applied_index`: hand out the following ones again.
 
