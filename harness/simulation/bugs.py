@@ -243,7 +243,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(sick.a_database_is_continued_by_its_index_alone, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),
     Bug(sick.an_emptied_founder_votes, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),
     Bug(sick.a_membership_newer_than_the_log_is_accepted, "here", 4, LAST_COPY, ("keys",), 3, seconds=20),
-    Bug(sick.a_leader_ignores_what_its_database_applied, "here", 0, LAST_COPY, KEYS, 3, seconds=20, catchup_entries=2),
+    Bug(sick.a_leader_ignores_what_its_database_applied, "here", 45, LAST_COPY, KEYS, 3, seconds=20, catchup_entries=2),
     Bug(sick.a_full_disk_raises_the_cluster_alarm, "here", 4, ("full database",), ("keys",), 3, seconds=40),
     Bug(
         sick.a_leader_with_stalled_storage_keeps_leading,

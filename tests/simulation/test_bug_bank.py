@@ -11,11 +11,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.simulation.bugs import BUGS, Bug, notices
+from harness.simulation.bugs import BUGS, Bug, notices, plan_of
+from harness.simulation.whole.run import run
 
 CHOSEN = [bug for bug in BUGS if bug.is_quick or os.environ.get("QUORATE_BUGS") == "all"]
 NEIGHBOURS = 2  # a change of the services may move a bug to the next seed
-EVENTS_MAX = 150_000  # in one run; a few seconds
 
 
 @pytest.fixture(autouse=True)
@@ -28,8 +28,14 @@ def _silence() -> Iterator[None]:
 @pytest.mark.parametrize("bug", CHOSEN, ids=lambda bug: bug.name)
 def test_a_planted_bug_is_detected(bug: Bug) -> None:
     seeds = range(bug.seed, bug.seed + 1 + NEIGHBOURS)
-    is_detected = any(notices(bug, seed, EVENTS_MAX).violation for seed in seeds)
+    is_detected = any(notices(bug, seed).violation for seed in seeds)
     assert is_detected, (
         f"seeds {seeds[0]} to {seeds[-1]} do not detect it any more: "
         f"search for another with `python -m harness.simulation.bugs {bug.name}`"
     )
+
+
+def test_a_restarted_leader_sends_an_image_to_its_only_follower() -> None:
+    """The run that detects this bug, without the bug."""
+    (bug,) = (bug for bug in BUGS if bug.name == "a_leader_ignores_what_its_database_applied")
+    assert "" == run(plan_of(bug, bug.seed)).violation

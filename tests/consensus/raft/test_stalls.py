@@ -116,3 +116,19 @@ def test_a_lost_read_request_is_repeated_although_others_are_answered() -> None:
         follower.tick()
     else:
         raise AssertionError(f"{answered} questions were answered and the first was not asked again")
+
+
+@pytest.mark.parametrize(("applied", "commit"), [((3, 2), 3), ((3, 1), 1), ((9, 2), 1), ((0, 0), 1)])
+def test_a_new_leader_recalls_a_commit_only_for_an_entry_of_its_log(applied: tuple[int, int], commit: int) -> None:
+    leader = make_leader([1, 2, 2, 2], commit=1)
+    leader.recall_commit(*applied)
+    assert commit == leader.commit_index
+
+
+def test_a_recalled_commit_confirms_no_read() -> None:
+    """Further entries may be committed that this member's storage never got."""
+    leader = make_leader([1, 2, 2, 2], commit=1)
+    leader.recall_commit(3, 2)
+    answers = reply(leader, ReadReq(2, 1, leader.term, 7))
+    assert leader.awaits_commit
+    assert not any(isinstance(message, ReadResp) for message in answers)
