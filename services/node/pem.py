@@ -78,7 +78,7 @@ def file_of(content: bytes) -> Iterator[str]:
             file.flush()
             yield f"/proc/self/fd/{file.fileno()}"
     else:
-        import tempfile  # costs each process half a megabyte
+        import tempfile  # late, because it costs memory and is rarely needed
 
         with tempfile.NamedTemporaryFile() as file:
             file.write(content)
