@@ -49,9 +49,13 @@ class Commits:
         """The disk is full and memory holds the maximum of rows: stop receiving entries."""
         return self._applier.disk_is_full and self._state.database.pending_bytes > PENDING_BYTES_MAX
 
-    def write_if_due(self, now: float) -> None:
-        """Called once a turn: commit if it is time, then start or finish a checkpoint."""
+    def write_if_due(self, now: float) -> bool:
+        """Called once a turn: commit if it is time, then start or finish a checkpoint.
+
+        Returns True if the size of the database or its durable index may have changed.
+        """
         database = self._state.database
+        commits = database.commits
         if self.dirty_since and (len(database.pending) >= COMMIT_ROWS or now - self.dirty_since > COMMIT_SECONDS_MAX):
             self.maybe_commit()
         if self._full_disk.is_on:
@@ -60,9 +64,11 @@ class Commits:
                 self._applier.disk_is_full = False  # no pending row is left to test the disk: the next change does
         if database.finish_checkpoint():
             self._checkpointed = now
-        elif database.checkpoint_is_due or (now - self._checkpointed > CHECKPOINT_SECONDS and self._lacks_checkpoint()):
+            return True
+        if database.checkpoint_is_due or (now - self._checkpointed > CHECKPOINT_SECONDS and self._lacks_checkpoint()):
             self._checkpointed = now
             database.start_checkpoint()
+        return database.commits != commits
 
     def maybe_commit(self) -> None:
         """Commit, unless the disk was full a moment ago, or a checkpoint is running and memory suffices."""

@@ -173,7 +173,7 @@ class Service:
         system.wake_ups.eventfd_write(self._wake_up, 1)
 
     def turn(self, wait_ms: int) -> None:
-        """One turn: process everything that has arrived, then do background work. Waits if there is nothing to do."""
+        """One turn: process everything that has arrived, do background work, and wait if none is left."""
         batches = self.endpoint.receive()
         now = self.applier.now = self._clock.monotonic()
         if batches:
@@ -208,8 +208,8 @@ class Service:
         self._tell_applied()
         self._tell_space()
         flushed = self.endpoint.flush()
-        self.commits.write_if_due(now)
-        if self.background.advance() or batches or (flushed and self.answers.is_late):
+        has_news = self.commits.write_if_due(now)
+        if self.background.advance() or has_news or self.is_stopping or (flushed and self.answers.is_late):
             return
         self._is_quiet = not self._wait(min(wait_ms, self._patience_ms(flushed)))
         if self._is_quiet and self.commits.dirty_since:
@@ -222,7 +222,7 @@ class Service:
         system.wake_ups.close(self._wake_up)
 
     def _wait(self, timeout_ms: int) -> bool:
-        if self.endpoint.wait(0):
+        if self.endpoint.has_more:
             return True
         heard = self._poll.poll(timeout_ms)
         for descriptor, _ in heard:

@@ -55,9 +55,8 @@ class Service:
         self.is_stopping = True
 
     def turn(self, wait_ms: int) -> None:
-        """One turn: handle everything that has arrived; wait if there is nothing."""
-        batches = self._endpoint.receive()
-        for channel, messages in batches:
+        """One turn: handle everything that has arrived, then wait for more."""
+        for channel, messages in self._endpoint.receive():
             self._handle(channel, messages)
         for channel, worker in self._workers.items():
             if worker.is_full != channel.full:
@@ -72,8 +71,8 @@ class Service:
             self._tell_idle(False)
         self.hub.turn()
         flushed = self._endpoint.flush()
-        if not batches:
-            self._endpoint.wait(wait_ms if flushed else RETRY_MS)
+        is_blocked = not flushed or any(worker.is_full for worker in self._workers.values())
+        self._endpoint.wait(RETRY_MS if is_blocked else wait_ms)
 
     def _meet(self, channel: Channel, hello: bytes) -> None:
         self._log.debug("met a neighbour", neighbour=str(channel.peer))

@@ -257,7 +257,7 @@ class Endpoint:
                     self.express = express.Express(express_path(path), int(self._inbox.get(zmq.FD)))
         finally:
             os.umask(mask)
-        self._has_more = True  # frames may be in the inbox although its descriptor does not say so
+        self.has_more = True  # frames may be in the inbox although its descriptor does not say so
         self._sleeper = system.polls.poll()
         self._sleeper.register(self.fileno(), select.POLLIN)
 
@@ -278,15 +278,15 @@ class Endpoint:
         return channel
 
     def fileno(self) -> int:
-        """A descriptor that becomes readable when frames MAY have arrived. It is edge-triggered: after it fires, call
-        `receive` until it returns nothing.
+        """A descriptor that becomes readable when frames MAY have arrived. After it fires, call `receive`, and again
+        as long as `has_more` is true.
         """
         return int(self._inbox.get(zmq.FD)) if self.express is None else self.express.fileno()
 
     def wait(self, timeout_ms: int) -> bool:
         """Block until a frame arrives or the time is over. May return False early if a neighbour connects or ends."""
         if self.express is not None:
-            return self._has_more or self.express.wait(timeout_ms)
+            return self.has_more or self.express.wait(timeout_ms)
         inbox = self._inbox
         if int(inbox.get(zmq.EVENTS)) & _READABLE:
             return True
@@ -302,7 +302,7 @@ class Endpoint:
         if lanes is None:
             self._receive_mail(batches, frames_max)
             return batches
-        if lanes.poll_inbox() or self._has_more:
+        if lanes.poll_inbox() or self.has_more:
             self._receive_mail(batches, frames_max)
         if len(batches) < frames_max:
             lanes.receive(lambda frame: self._take(frame, batches))
@@ -313,11 +313,11 @@ class Endpoint:
         inbox = self._inbox
         for _ in range(frames_max):
             if not int(inbox.get(zmq.EVENTS)) & _READABLE:  # cheaper than catching zmq.Again
-                self._has_more = False
+                self.has_more = False
                 return
             is_next = self._take(inbox.recv(zmq.NOBLOCK), batches)
             assert is_next, "libzmq keeps the order of frames"
-        self._has_more = True
+        self.has_more = True
 
     def _take(self, frame: zmtp.Frame, batches: list[tuple[Channel, list[Message]]]) -> bool:
         """Add the messages of a frame to `batches`. Returns False if frames sent before it have not arrived yet."""

@@ -1,5 +1,6 @@
 """Links between processes: batches, limits, and reconnection after a restart of either side."""
 
+import select
 import socket
 import time
 from collections.abc import Iterator
@@ -252,3 +253,16 @@ def test_any_zeromq_socket_can_connect_to_either_end_of_a_lane(tmp_path: Path, w
     finally:
         side.endpoint.close()
         context.destroy(0)
+
+
+def test_no_frame_is_left_behind_without_a_sign(sides: list[Side]) -> None:
+    """The loops sleep on the descriptor after one `receive`, unless `has_more` is true."""
+    api, storage = sides
+    until(lambda: api.channel.opened and storage.channel.opened, api, storage)
+    for _ in range(8):
+        api.channel.send(Kind.LOCAL, bytes(15_000))
+        assert api.endpoint.flush()
+    frames = 0
+    while frames < 8:
+        assert storage.endpoint.has_more or select.select([storage.endpoint], [], [], 10)[0]
+        frames += len(storage.endpoint.receive(1))

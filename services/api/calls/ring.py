@@ -38,7 +38,6 @@ READY_CHECK_S: Final = 0.01
 FLUSH_RETRY_S: Final = 0.001
 WAITING_MAX: Final = 20_000  # unanswered commands of one worker; etcd refuses at 5,000 entries not applied
 UNSENT_BYTES_MAX: Final = 64 << 20  # of requests while the neighbour is not connected
-RECEIVE_ROUNDS: Final = 4  # of up to 16 frames each, before the loop has another turn
 
 _pack_head: Final = messages.COMMAND.pack
 _REPEATABLE: Final = frozenset((ClusterOp.MEMBER_LIST, ClusterOp.STATUS, ClusterOp.VERSION, ClusterOp.FIGURES))
@@ -347,17 +346,13 @@ class Ring:
 
     def _receive(self) -> None:
         handlers = self._handlers
-        for _ in range(RECEIVE_ROUNDS):
-            batches = self._endpoint.receive(16)
-            if not batches:
-                break
-            for channel, said in batches:
-                part = channel.peer.part
-                for kind, body in said:
-                    handler = handlers.get((part, kind))
-                    if handler is not None:
-                        handler(body)
-        else:
+        for channel, said in self._endpoint.receive():
+            part = channel.peer.part
+            for kind, body in said:
+                handler = handlers.get((part, kind))
+                if handler is not None:
+                    handler(body)
+        if self._endpoint.has_more:
             self._loop.call_soon(self._on_readable)
 
     def _on_results(self, body: bytes) -> None:
