@@ -8,26 +8,19 @@ requested a read index. Raft does not depend on these messages: they may be lost
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final
-
+from quorate.consensus.held import Held, Later
 from quorate.consensus.neighbours import Network
 from quorate.consensus.raft.messages import Append, Commit, Message, ReadResp
 
-KEEP_SECONDS: Final = 0.002
-
 
 class CommitNews:
-    """Filters the messages that a leader sends over `network`. `later(seconds, callback)` is the loop's timer."""
+    """Filters the messages that a leader sends over `network`."""
 
-    def __init__(self, network: Network, later: Callable[[float, Callable[[], None]], object]) -> None:
-        self._network = network
+    def __init__(self, network: Network, later: Later) -> None:
         self._send = network.send
-        self._later = later
-        self._kept: dict[int, Commit] = {}
+        self._held: Held[Commit] = Held(later, self._tell, network.flush)
         self._told: dict[int, int] = {}  # by member: the last commit index sent
         self._awaited: dict[int, int] = {}  # by member: the highest index for which it waits
-        self._is_timed = False
 
     def expect(self, member_id: int, index: int) -> None:
         """A client of this member waits until the entry at `index` is committed."""
@@ -35,42 +28,23 @@ class CommitNews:
 
     def send(self, message: Message) -> None:
         """Send a message, or hold it if it is a Commit that nobody waits for."""
-        kind = type(message)
-        if kind is Commit:
-            assert isinstance(message, Commit)
-            if self._awaited.get(message.to_id, 0) <= self._told.get(message.to_id, 0):
-                self._keep(message)
-                return
-            self._kept.pop(message.to_id, None)
-            self._told[message.to_id] = message.commit
-        elif kind is Append:
-            assert isinstance(message, Append)
-            kept = self._kept.get(message.to_id)
-            if kept is not None and message.commit >= kept.commit:
-                del self._kept[message.to_id]
-            self._told[message.to_id] = message.commit
-        elif kind is ReadResp:
-            kept = self._kept.pop(message.to_id, None)
-            if kept is not None:
-                self._told[message.to_id] = kept.commit
-                self._send(kept)
-        self._send(message)
-
-    def release(self) -> bool:
-        """Send all held messages; False if there were none."""
-        self._is_timed = False
-        kept, self._kept = self._kept, {}
-        for message in kept.values():
-            self._told[message.to_id] = message.commit
+        to_id = message.to_id
+        if type(message) is Commit:
+            if self._awaited.get(to_id, 0) <= self._told.get(to_id, 0):
+                self._held.add(message)
+            else:
+                self._held.drop(to_id)
+                self._tell(message)
+        elif type(message) is Append:
+            held = self._held.messages.get(to_id)
+            if held is not None and message.commit >= held.commit:
+                self._held.drop(to_id)
+            self._tell(message)
+        else:
+            if type(message) is ReadResp and (held := self._held.drop(to_id)) is not None:
+                self._tell(held)
             self._send(message)
-        return bool(kept)
 
-    def _keep(self, message: Commit) -> None:
-        self._kept[message.to_id] = message
-        if not self._is_timed:
-            self._is_timed = True
-            self._later(KEEP_SECONDS, self._release_and_flush)
-
-    def _release_and_flush(self) -> None:
-        if self.release():
-            self._network.flush()
+    def _tell(self, message: Append | Commit) -> None:
+        self._told[message.to_id] = message.commit
+        self._send(message)

@@ -28,8 +28,9 @@ from quorate.consensus.meta import MetaFiles
 from quorate.consensus.neighbours import Network, Parts, SnapshotCourier, Times
 from quorate.consensus.proposals import Proposals, Waiting
 from quorate.consensus.raft.core import RaftCore
-from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, InstallSnapshot, Ready, Refusal
+from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal
 from quorate.consensus.raft.messages import Role as RaftRole
+from quorate.consensus.read_quorum import ReadQuorum
 from quorate.consensus.reads import Reads
 from quorate.consensus.retention import Retention
 from quorate.consensus.role_reports import RoleReports
@@ -56,6 +57,7 @@ class Driver:
     courier: SnapshotCourier
     intake: Intake
     _news: CommitNews
+    _read_quorum: ReadQuorum
 
     def __init__(
         self,
@@ -115,6 +117,7 @@ class Driver:
         """
         self.parts, self.network, self.courier = parts, parts.network, parts.courier
         self._news = CommitNews(self.network, self._loop.call_later)
+        self._read_quorum = ReadQuorum(self.network, self._loop.call_later)
         is_unsure = self.wal.last_index > 0 and self.core.conf_state.members() != {self.member_id}
         self.intake = Intake(
             self.core, self.wal, self.members, self.room, self.distrust, self.stream, parts, self._news, is_unsure
@@ -188,16 +191,16 @@ class Driver:
         if self.failure.done():
             return
         try:
-            more = self._receive()
+            self._receive()
             self._work()
         except Exception as error:  # `__main__` ends the process for any exception
             self._fail(error)
             return
-        if more:
+        if self._endpoint.has_more:
             self.schedule()
 
-    def _receive(self) -> bool:
-        """Receive the input of one turn; True if there may be more."""
+    def _receive(self) -> None:
+        """Receive the input of one turn."""
         stream = self.stream
         meetings = stream.meetings
         batches = self._endpoint.receive(FRAMES_MAX)
@@ -221,7 +224,6 @@ class Driver:
             take = self.intake.take
             for message in inbox:
                 take(message)
-        return len(batches) == FRAMES_MAX
 
     def _work(self) -> None:
         core = self.core
@@ -277,7 +279,10 @@ class Driver:
         network = self.network
         if ready.messages:
             for message in ready.messages:
-                self._news.send(message)
+                if type(message) is Heartbeat:
+                    self._read_quorum.send(message)
+                else:
+                    self._news.send(message)
             if ready.must_sync:
                 network.flush()  # before the disk write, so that the followers write at the same time
         if ready.hard_state is not None:
@@ -301,6 +306,8 @@ class Driver:
             self.stream.hand(committed)
             if self.proposals.settle(committed):
                 self.proposals.propose_held(self._propose, self._term_at_risk())
+        if ready.read_states:
+            self._read_quorum.confirmed(self.core.confirmed_read_seq, self.core.progress())
         for ctx, index in ready.read_states:
             self.reads.confirm(ctx, index)
         for ctx, _why in ready.refused_reads:
@@ -433,6 +440,7 @@ class Driver:
         self.core.stand_back(is_unsure or not self.room.takes_leader)
 
     def _pass_time(self, now: float) -> None:
+        self._read_quorum.tick()
         self.core.tick()
         self.room.refresh(now)
         self._judge_candidacy(now)
@@ -441,8 +449,8 @@ class Driver:
         self.reads.expire(now)
         if self.core.leader_id != NOBODY:
             self.proposals.propose_held(self._propose, self._term_at_risk())
-        self._retention.trim_cache()
         stream = self.stream
+        self._retention.trim_cache(stream.applied_index)
         stream.recall_commit()
         self.is_overloaded = self._retention.lags(stream.applied_index)
         if stream.is_open:

@@ -20,7 +20,7 @@ from quorate.consensus.raft.messages import SnapshotMeta
 from quorate.consensus.wal import Wal
 from quorate.node.room import is_full
 
-CACHE_BYTES_MAX: Final = 16 * 1024 * 1024  # entries kept in memory
+CACHE_BYTES_MAX: Final = 16 * 1024 * 1024  # entries kept in memory for a follower or a storage that lags
 LAG_BYTES_MAX: Final = 256 * 1024 * 1024  # backlog of storage at which proposals are refused
 LOG_BYTES_KEPT: Final = 64 * 1024 * 1024  # before storage's position, for slow followers
 LOG_BYTES_MAX: Final = 512 * 1024 * 1024  # of the log, while connected followers need it
@@ -50,8 +50,12 @@ class Retention:
         self._written: deque[tuple[int, int]] = deque()  # (last index, bytes written so far), one pair a tick
         self._checked_at = 0.0
 
-    def trim_cache(self) -> None:
-        """Drop the oldest entries from memory, once a tick. They can be read back from disk."""
+    def trim_cache(self, applied_index: int) -> None:
+        """Drop the entries from memory that storage and all followers have, and the oldest if there are too many.
+
+        Called once a tick. The entries can be read back from disk.
+        """
+        self._core.compact(min([applied_index, *(member.match_index for member in self._core.progress().values())]))
         written = self._written
         total = self._wal.written_bytes
         if not written or written[-1][1] != total:

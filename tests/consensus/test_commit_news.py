@@ -2,33 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import cast
-
 import pytest
 
 from quorate.consensus.commit_news import CommitNews
-from quorate.consensus.neighbours import Network
-from quorate.consensus.raft.messages import Append, Commit, Message, ReadResp
+from quorate.consensus.raft.messages import Append, Commit, ReadResp
+from tests.consensus.held_wire import HeldWire
 
 
-class Wire:
-    """A network and a timer that the test controls."""
-
+class Wire(HeldWire):
     def __init__(self) -> None:
-        self.sent: list[Message] = []
-        self.flushes = 0
-        self.timers: list[Callable[[], None]] = []
-        self.news = CommitNews(cast(Network, self), self.later)
-
-    def send(self, message: Message) -> None:
-        self.sent.append(message)
-
-    def flush(self) -> None:
-        self.flushes += 1
-
-    def later(self, _seconds: float, callback: Callable[[], None]) -> None:
-        self.timers.append(callback)
+        super().__init__()
+        self.news = CommitNews(self, self.later)
 
 
 @pytest.fixture
@@ -55,9 +39,8 @@ def test_an_append_with_the_commit_index_replaces_the_message(wire: Wire) -> Non
     wire.news.send(commit(2, 5))
     append = Append(1, 2, 3, 5, 3, 5, ())
     wire.news.send(append)
-    wire.timers.pop()()
     assert [append] == wire.sent
-    assert 0 == wire.flushes
+    assert [] == wire.timers
 
 
 def test_an_append_with_an_older_commit_index_does_not_replace_it(wire: Wire) -> None:

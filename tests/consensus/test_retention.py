@@ -29,7 +29,8 @@ class Leader:
         self.wal = Wal.create(directory, 7, 9, SEGMENT_BYTES, fsync=False)
         self.follower = Progress(1)
         self.held_index: int | None = None
-        core: Any = SimpleNamespace(progress=lambda: {5: self.follower}, compact=lambda _index: None)
+        self.uncached: list[int] = []
+        core: Any = SimpleNamespace(progress=lambda: {5: self.follower}, compact=self.uncached.append, stable_index=200)
         self.membership = Membership(7, 0, ConfState((9, 5)), {})
         files = MetaFiles(directory)
         meta = Meta(9, self.membership)
@@ -130,3 +131,18 @@ def test_pins_end_with_their_members_and_with_the_leadership() -> None:
     assert pins.lowest() == 12
     pins.drop_finished(1.0, {})
     assert pins.lowest() is None
+
+
+@pytest.mark.parametrize(("applied", "matched", "dropped"), [(200, 200, 200), (150, 200, 150), (200, 70, 70)])
+def test_memory_keeps_only_entries_that_storage_or_a_follower_lacks(leader, applied, matched, dropped):
+    leader.follower.match_index = matched
+    leader.retention.trim_cache(applied)
+    assert dropped == max(leader.uncached)
+
+
+def test_an_absent_follower_holds_only_a_limited_amount_of_memory(leader, monkeypatch):
+    monkeypatch.setattr(retention, "CACHE_BYTES_MAX", 20_000)
+    leader.retention.trim_cache(200)
+    leader.write(3)
+    leader.retention.trim_cache(200)
+    assert 200 == max(leader.uncached)

@@ -187,6 +187,11 @@ class RaftCore:
         """The term of the entry at `index`; None if the entry is not in the log."""
         return self._state.log.term(index)
 
+    @property
+    def confirmed_read_seq(self) -> int:
+        """The newest round of reads that a quorum has confirmed to this leader."""
+        return self._state.read_rounds.confirmed_seq
+
     def progress(self) -> dict[int, Progress]:
         """The leader's view of every member, itself included; empty on other members. Read only."""
         return self._state.progress

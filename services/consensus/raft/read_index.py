@@ -37,13 +37,14 @@ class Round(NamedTuple):
 class ReadRounds:
     """The leader's side. All reads that wait when a round starts share the round."""
 
-    __slots__ = ("_rounds", "_rounds_max", "_waiting", "seq")
+    __slots__ = ("_rounds", "_rounds_max", "_waiting", "confirmed_seq", "seq")
 
     def __init__(self, rounds_max: int):
         self._rounds_max = rounds_max
         self._rounds: deque[Round] = deque()
         self._waiting: list[Read] = []
         self.seq = 0  # of the newest round; the first of a term is 1
+        self.confirmed_seq = 0
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -67,6 +68,7 @@ class ReadRounds:
 
     def confirm(self, seq: int) -> list[Round]:
         """Finish all rounds up to `seq` and return them."""
+        self.confirmed_seq = seq
         confirmed: list[Round] = []
         while self._rounds and self._rounds[0].seq <= seq:
             confirmed.append(self._rounds.popleft())
@@ -77,7 +79,7 @@ class ReadRounds:
         reads = [read for r in self._rounds for read in r.reads] + self._waiting
         self._rounds.clear()
         self._waiting = []
-        self.seq = 0
+        self.seq = self.confirmed_seq = 0
         return [read.ctx for read in reads if read.from_id == NOBODY]
 
 
