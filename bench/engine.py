@@ -18,6 +18,7 @@ from typing import Final
 from bench import http1, http2
 
 RECV_BYTES: Final = 16_384
+LARGE_RECV_BYTES: Final = 100_000  # below the size from which glibc maps each buffer
 CONNECT_TIMEOUT_S: Final = 10.0
 STALL_S: Final = 30.0  # a run without any answer for this long is aborted
 NEVER: Final = 2**62
@@ -285,3 +286,19 @@ def call(
 ) -> bytes:
     """One blocking unary call on a connection of its own: the response message. Raises as `pipeline` does."""
     return next(pipeline(host, port, path, iter([message]), 1, timeout_s, token, context))
+
+
+def download(host: str, port: int, path: str, message: bytes) -> int:
+    """Like `call`, but return only the size of the response. Joining a large one takes longer than serving it."""
+    sizes: list[int] = []
+    client = http2.Connection(path, f"{host}:{port}", lambda _, data: sizes.append(len(data)))
+    with dial(host, port, None, STALL_S) as sock:
+        sock.sendall(client.take_out() + client.request(http2.grpc_message(message)))
+        while data := sock.recv(LARGE_RECV_BYTES):
+            if client.receive(data):
+                return sum(sizes) - len(http2.grpc_message(b""))
+            if client.errors:
+                raise http2.ProtocolError(client.first_error)
+            if client.out:
+                sock.sendall(client.take_out())
+    raise http2.ProtocolError("closed by the server")

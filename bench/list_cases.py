@@ -49,7 +49,7 @@ def _median_ms(node: servers.Node, question: bytes) -> float:
     times = []
     for _ in range(REPEATS):
         began = time.perf_counter()
-        node.call(messages.KV_RANGE, question)
+        engine.download(servers.HOST, node.client_port, messages.KV_RANGE, question)
         times.append(time.perf_counter() - began)
     return statistics.median(times) * 1e3
 

@@ -73,6 +73,8 @@ def quorate(directory: Path | None = None) -> Product:
 
 def _import_root(checkout: Path) -> Path:
     """Directory from which `services` of a checkout can be imported as `quorate`."""
+    if not (checkout / "services" / "__init__.py").exists():  # Python would find the installed Quorate instead
+        raise NotInstalledError(f"{checkout} is not a checkout of Quorate: name the directory that contains services/")
     root = checkout / "build" / "typing"
     if not (root / "quorate").exists():
         root.mkdir(parents=True, exist_ok=True)

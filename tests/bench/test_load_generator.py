@@ -58,6 +58,10 @@ def test_single_call_returns_the_message(port: int) -> None:
     assert messages.header_revision(answer) == 2
 
 
+def test_a_download_counts_the_bytes_of_the_message(port: int) -> None:
+    assert len(trivial.ANSWER[5:]) == engine.download("127.0.0.1", port, messages.STATUS, b"")
+
+
 def test_messages_longer_than_a_frame_are_split(port: int) -> None:
     longs = (b"x" * 50_000 for _ in range(20))
     assert len(list(engine.pipeline("127.0.0.1", port, messages.KV_TXN, longs, window=4))) == 20
