@@ -163,7 +163,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         storage.a_restarted_storage_serves_older_reads,
         "here",
-        2,
+        8,
         ("full database", "kill storage"),
         STALE,
         links=NARROW,
@@ -176,7 +176,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         storage.compaction_drops_the_deletion_at_its_revision,
         "etcd #18089, #19179",
-        16,
+        28,
         ("compaction", "kill api"),
         WATCH,
     ),
@@ -222,7 +222,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         answers.direct_reads_start_before_the_replay_ends,
         "here",
-        8,
+        2,
         BEHIND,
         KEYS,
         1,
@@ -243,7 +243,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(sick.a_database_is_continued_by_its_index_alone, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),
     Bug(sick.an_emptied_founder_votes, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),
     Bug(sick.a_membership_newer_than_the_log_is_accepted, "here", 4, LAST_COPY, ("keys",), 3, seconds=20),
-    Bug(sick.a_leader_ignores_what_its_database_applied, "here", 45, LAST_COPY, KEYS, 3, seconds=20, catchup_entries=2),
+    Bug(sick.a_leader_ignores_what_its_database_applied, "here", 5, LAST_COPY, KEYS, 3, seconds=20, catchup_entries=2),
     Bug(sick.a_full_disk_raises_the_cluster_alarm, "here", 4, ("full database",), ("keys",), 3, seconds=40),
     Bug(
         sick.a_leader_with_stalled_storage_keeps_leading,
@@ -256,7 +256,7 @@ BUGS: Final[tuple[Bug, ...]] = (
         seconds=60,
         is_quick=True,
     ),
-    Bug(sick.an_unwritten_sector_counts_as_rot, "here", 11, CUTS, SPARSE, 1, is_quick=True),
+    Bug(sick.an_unwritten_sector_counts_as_rot, "here", 73, CUTS, SPARSE, 1, is_quick=True),
     Bug(
         rights.only_the_called_member_checks_rights,
         "etcd #14571's class",
