@@ -3,6 +3,7 @@
 A measurement returns named figures. Throughputs are per second, times in milliseconds, memory in MiB.
 """
 
+import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
@@ -73,6 +74,7 @@ def unary(context: Context, workload: str, nodes: int, spread: bool = False, con
     """One workload of the load generator against a new cluster, at the leader or spread over all members."""
     with servers.running(context.product, nodes, context.parent) as cluster:
         endpoints = cluster.endpoints if spread else [cluster.leader().endpoint]
+        term = cluster.leader().status()["term"]
         cpu_before = cluster.usage().cpu_seconds
         figures = servers.load(
             [
@@ -82,6 +84,8 @@ def unary(context: Context, workload: str, nodes: int, spread: bool = False, con
             ]
         )
         cpu = cluster.usage().cpu_seconds - cpu_before
+        if cluster.leader().status()["term"] != term:
+            print(f"warning: {context.product.name} elected another leader during this round", file=sys.stderr)
     calls = figures["throughput"] * (context.seconds + context.warmup)
     return figures | {"server_cpu_us": cpu / calls * 1e6 if calls else 0.0}
 

@@ -209,6 +209,7 @@ class Node:
             "revision": messages.first_number(header, 3),
             "db_size": messages.first_number(answer, 3),
             "leader": messages.first_number(answer, 4),
+            "term": messages.first_number(answer, 6),
             "applied_index": messages.first_number(answer, 7),
         }
 

@@ -32,6 +32,7 @@ from quorate.storage.headers import Headers
 from quorate.storage.history import History
 from quorate.storage.image_orders import ImageOrders
 from quorate.storage.own_requests import OwnRequests
+from quorate.storage.position_reports import PositionReports
 from quorate.storage.proposer import Proposer
 from quorate.storage.publishing import Publisher
 from quorate.storage.readers import Readers
@@ -66,7 +67,6 @@ if TYPE_CHECKING:
     from quorate.storage.stats import Stats
 
 MEBIBYTE: Final = 1024 * 1024
-TELL_ENTRIES: Final = 64  # report applied entries to consensus at least this often, or in the first quiet moment
 QUIET_MS: Final = 5  # silence after which pending rows are written without delaying a request
 RETRY_MS: Final = 1  # a channel is full; retry soon
 IDLE_MS: Final = 500
@@ -125,7 +125,7 @@ class Service:
         self._current_from = 0  # commit index at START: below it, clients could see the state go back
         self._held: list[bytes] = []  # questions that wait for it; the api workers limit their number
         self._role: Role | None = None
-        self._told = (0, 0)
+        self._told = PositionReports()
         self._is_quiet = False  # nothing arrived during the last wait
         self._told_size_bytes = 0
         self._alarm_awaited_until = inf  # deadline of the refusals that wait for the alarm
@@ -205,7 +205,7 @@ class Service:
         if now - self._tokens_checked > TOKEN_CHECK_SECONDS:
             self._tokens_checked = now
             self.state.auth.forget_expired_tokens(int(now * 1000))
-        self._tell_applied()
+        self._tell_applied(now)
         self._tell_space()
         flushed = self.endpoint.flush()
         has_news = self.commits.write_if_due(now)
@@ -234,7 +234,8 @@ class Service:
         if not flushed or self.answers.is_late:
             return RETRY_MS
         database = self.state.database
-        if self.commits.dirty_since or database.checkpoint_is_running or database.marks.applied_index != self._told[0]:
+        is_untold = database.marks.applied_index != self._told.applied_index
+        if self.commits.dirty_since or is_untold or database.checkpoint_is_running:
             return QUIET_MS
         return RETRY_MS if self.background.is_resting else IDLE_MS
 
@@ -276,7 +277,7 @@ class Service:
         self._log.debug("met a neighbour", neighbour=str(channel.peer))
         if channel is self._consensus:
             self._started = False
-            self._told = (0, 0)
+            self._told = PositionReports()
         elif channel.peer.part is Part.API:
             self._told_size_bytes = 0
             channel.send(Kind.AUTH, self._hello_to_api())  # auth may have changed since the hello was sent
@@ -443,17 +444,11 @@ class Service:
 
         return told
 
-    def _tell_applied(self) -> None:
-        """Report the applied and durable index to consensus. Not after every entry: a message costs as much as ten
-        puts.
-        """
+    def _tell_applied(self, now: float) -> None:
         database = self.state.database
-        applied = (database.marks.applied_index, database.durable_index)
-        if applied == self._told or not self._started or self.commits.is_swamped:
-            return
-        if self._is_quiet or applied[0] - self._told[0] >= TELL_ENTRIES or applied[1] != self._told[1]:
-            self._told = applied
-            self._consensus.send(Kind.APPLIED, APPLIED.pack(*applied))
+        applied, durable = database.marks.applied_index, database.durable_index
+        if self._started and not self.commits.is_swamped and self._told.take(applied, durable, now, self._is_quiet):
+            self._consensus.send(Kind.APPLIED, APPLIED.pack(applied, durable))
 
     def _tell_space(self) -> None:
         """Send the api workers the space left, if the size has changed."""

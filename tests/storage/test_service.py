@@ -236,6 +236,19 @@ def test_after_a_restart_local_reads_wait_for_the_replay(ring: Ring) -> None:
     assert 1 == rpc_pb2.RangeResponse.FromString(body).count
 
 
+@pytest.mark.parametrize("work", ["reads", "background"])
+def test_storage_that_never_rests_reports_its_applied_index(ring: Ring, monkeypatch, work: str) -> None:
+    """Otherwise consensus concludes that storage stands still, and a leader hands over."""
+    ring.entry(put(b"a"))
+    ring.until(lambda: APPLIED.pack(1, 0) in ring.consensus.of(Kind.APPLIED))
+    monkeypatch.setattr(ring.service, "_wait", lambda _ms: True)  # a request arrives during every wait
+    ring.service.turn(1)
+    if work == "background":
+        monkeypatch.setattr(ring.service.background, "advance", lambda: True)
+    ring.entry(put(b"b"))
+    ring.until(lambda: APPLIED.pack(2, 0) in ring.consensus.of(Kind.APPLIED))
+
+
 def test_storage_reports_its_applied_and_durable_index(ring: Ring) -> None:
     ring.entry(put(b"a"))
     ring.until(lambda: ring.consensus.of(Kind.APPLIED))

@@ -16,7 +16,7 @@ from harness.simulation.whole.threads import Executor, Poll, Threading, WakeUps
 from harness.simulation.whole.world import SECOND, current
 from quorate.consensus import retention as retention_module
 from quorate.consensus import snapshots, wal
-from quorate.storage import commits, compaction, database, service
+from quorate.storage import commits, compaction, database, position_reports
 from quorate.wire import express
 from quorate.wire.system import replaced_by
 
@@ -70,7 +70,7 @@ KNOBS: dict[str, object] = {
     "CHECKPOINT_WAL_BYTES": database,
     "SLICE_RECORDS": compaction,
     "COMMIT_ROWS": commits,
-    "TELL_ENTRIES": service,
+    "TELL_ENTRIES": position_reports,
     "IMAGE_LIFETIME_S": snapshots,
     "IS_ON": express,
 }
