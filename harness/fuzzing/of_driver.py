@@ -95,7 +95,7 @@ class QuietEndpoint:
     """The node's ring without sockets."""
 
     address = Address(Part.CONSENSUS)
-    is_drained = True
+    has_more = False
     incarnation = 1
 
     def __init__(self) -> None:
