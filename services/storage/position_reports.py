@@ -14,7 +14,7 @@ TELL_SECONDS: Final = 0.02  # or after this time, which is far below an election
 
 
 class PositionReports:
-    """What one consensus process was told."""
+    """The last position reported to the connected consensus process."""
 
     def __init__(self) -> None:
         self.applied_index = 0
