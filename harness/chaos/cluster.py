@@ -53,7 +53,7 @@ class Member(Node):
 
     disk: Disk | None
     plain: servers.Product  # its program, with the real clocks of this machine
-    busy: asyncio.Lock  # held by the fault that stops and starts the whole node
+    busy: asyncio.Lock  # held by whoever stops and starts the whole node
     stopped_by: list[str]  # faults that may end the node; any other end is a finding
     troubles: list[str]  # other faults that may keep it from serving
     may_trace: bool  # stack traces in its log are expected: a disk failed, or libfaketime breaks sleep
@@ -183,22 +183,29 @@ class Battlefield:
         while True:
             await asyncio.sleep(0.2)
             for node in self.nodes:
-                process, starts = node.process, node.starts
-                if process is None or node.busy.locked():
-                    continue
-                if starts.reason:
-                    starts.look(time.monotonic(), await PASSING[starts.reason](self, node))
-                if process.poll() is None:
-                    starts.running(node.began, time.monotonic())
-                    continue
-                line = last_line(node)
-                text = f"{node.name} ended with status {process.returncode}: {line}"
-                if starts.refused(node.began, line) and not node.stopped_by:
-                    self.finding(text)
-                else:
-                    self.note(text)
-                await asyncio.to_thread(node.kill)
-                node.start()
+                await self.look_after(node)
+
+    async def look_after(self, node: Member) -> None:
+        """Restart the node if it has ended and no fault holds it."""
+        process, starts = node.process, node.starts
+        if process is None or node.busy.locked():
+            return
+        if starts.reason:
+            starts.look(time.monotonic(), await PASSING[starts.reason](self, node))
+            if node.process is not process or node.busy.locked():  # a fault took the node meanwhile
+                return
+        if process.poll() is None:
+            starts.running(node.began, time.monotonic())
+            return
+        line = last_line(node)
+        text = f"{node.name} ended with status {process.returncode}: {line}"
+        if starts.refused(node.began, line) and not node.stopped_by:
+            self.finding(text)
+        else:
+            self.note(text)
+        async with node.busy:
+            await asyncio.to_thread(node.kill)
+            node.start()
 
 
 def _stacks(pid: int) -> str:

@@ -99,6 +99,7 @@ async def kill_supervisor(field: Battlefield, dice: random.Random, seconds: floa
         if node.process is not None:
             node.process.kill()
         await asyncio.sleep(max(1.0, seconds))
+        await field.look_after(node)  # in case `watch_over` was waiting for another node
     finally:
         node.stopped_by.remove("kill supervisor")
 
