@@ -82,6 +82,7 @@ class Ledger:
         self.times: list[int] = [0, 0]  # for each revision, when the first member applied it
         self.reigns: dict[int, int] = {}  # for each term, when the first member applied an entry of it
         self._commit: dict[int, int] = {}  # by node, in the current life of its consensus
+        self._last: dict[int, int] = {}  # by node, the end of its log after the previous event
         self._applied: dict[int, int] = {}  # by node, in the current life of its storage
         self._role: dict[int, tuple[int, Role]] = {}
 
@@ -89,6 +90,7 @@ class Ledger:
 
     def ended(self, node: SimNode) -> None:
         self._commit.pop(node.number, None)
+        self._last.pop(node.number, None)
         self._role.pop(node.number, None)
 
     def watch_log(self, node: SimNode, wal: Wal) -> None:
@@ -151,6 +153,7 @@ class Ledger:
             demand(commit > seen, f"the commit index of {node.name} went back")
             self._commit[number] = commit
             self._note_commit(node, core, seen, commit)
+        self._last[number] = core.last_index
         term, role = self._role.get(number, _NO_ROLE)
         if role is not state.role or term != state.term:
             self._role[number] = (state.term, state.role)
@@ -179,13 +182,21 @@ class Ledger:
             self._check_quorum(node, core, commit, term)
 
     def _check_quorum(self, node: SimNode, core: RaftCore, index: int, term: int) -> None:
-        """An entry is committed only after a quorum has it on disk."""
-        conf = core.conf_state
+        """An entry is committed only after a quorum has it on disk.
+
+        One event may commit an entry and then change the voters. So each configuration counts that was in force during
+        the event, while the log had the entry.
+        """
         by_id = node.cluster.network.by_id
-        for voters in (conf.voters, conf.outgoing):
-            if voters:
-                holding = sum(voter in by_id and self._holds(by_id[voter], voter, index, term) for voter in voters)
-                demand(holding * 2 > len(voters), f"entry {index} was committed without a quorum on disk")
+
+        def has_majority(voters: Sequence[int]) -> bool:
+            holding = sum(voter in by_id and self._holds(by_id[voter], voter, index, term) for voter in voters)
+            return not voters or holding * 2 > len(voters)
+
+        earliest = max(index, self._last.get(node.number, core.last_index))
+        confs = [core.conf_state, *map(core.conf_state_at, range(earliest, core.last_index))]
+        has_quorum = any(has_majority(conf.voters) and has_majority(conf.outgoing) for conf in confs)
+        demand(has_quorum, f"entry {index} was committed without a quorum on disk")
 
     def _holds(self, node: SimNode, voter: int, index: int, term: int) -> bool:
         """Whether the voter has the entry. Of a replaced member, the former log is unknown and not checked."""
