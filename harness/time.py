@@ -12,6 +12,13 @@ _LIBRARIES: Final = (
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
 )
 FAKETIME_LIBRARY: Final = next((path for path in _LIBRARIES if Path(path).exists()), "")  # empty if it is not installed
+# Variables for a process whose wall clock is faked, and no other clock.
+FAKED_WALL_CLOCK: Final = {
+    "LD_PRELOAD": FAKETIME_LIBRARY,
+    "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+    "DONT_FAKE_MONOTONIC": "1",
+    "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # else threads that wait for the interpreter's lock spin
+}
 
 
 @cache

@@ -20,7 +20,7 @@ from harness.chaos.disks import why_no_disks
 from harness.chaos.faults import NotNow, anyone_free, fault, victim
 from harness.cluster import Service, service_pids
 from harness.servers import Product
-from harness.time import FAKETIME_LIBRARY, time_namespaces
+from harness.time import FAKED_WALL_CLOCK, FAKETIME_LIBRARY, time_namespaces
 from quorate.proto import rpc_pb2
 
 TRACER_ENDS_S: Final = 5.0
@@ -192,12 +192,7 @@ for _name in INJECTIONS:
 async def wall_clock(field: Battlefield, dice: random.Random, seconds: float) -> None:
     node = anyone_free(field, dice)
     jump_s = dice.choice((-86_400, -3600, -5, 5, 3600, 86_400 * 30))
-    faked = {
-        "LD_PRELOAD": FAKETIME_LIBRARY,
-        "FAKETIME": f"{jump_s:+d}",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        "DONT_FAKE_MONOTONIC": "1",
-    }
+    faked = {**FAKED_WALL_CLOCK, "FAKETIME": f"{jump_s:+d}"}
     node.may_trace = True
     product = replace(node.plain, environment={**node.plain.environment, **faked})
     await _restart_as(field, node, product, f"{jump_s:+d} s")

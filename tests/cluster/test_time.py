@@ -13,7 +13,7 @@ from harness import servers
 from harness.cluster import paused, product_cluster, quorate_cluster, wait_until
 from harness.rpc import calling
 from harness.servers import Node
-from harness.time import FAKETIME_LIBRARY, time_namespaces
+from harness.time import FAKED_WALL_CLOCK, FAKETIME_LIBRARY, time_namespaces
 from quorate.proto import rpc_pb2
 from tests.cluster.writing import get
 
@@ -41,13 +41,7 @@ def test_a_jump_of_the_wall_clock_does_not_change_the_end_of_leases(tmp_path: Pa
     offset = tmp_path / "offset"
     offset.write_text("+0")
     product = servers.quorate()
-    faked = {
-        "LD_PRELOAD": FAKETIME_LIBRARY,
-        "FAKETIME_TIMESTAMP_FILE": str(offset),
-        "FAKETIME_NO_CACHE": "1",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        "DONT_FAKE_MONOTONIC": "1",
-    }
+    faked = {**FAKED_WALL_CLOCK, "FAKETIME_TIMESTAMP_FILE": str(offset), "FAKETIME_NO_CACHE": "1"}
     product = replace(product, environment={**product.environment, **faked})
     with product_cluster(product) as cluster:
         node = cluster.nodes[0]
