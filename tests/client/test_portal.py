@@ -1,4 +1,4 @@
-"""How an iterator ends that a thread reads from the client's event loop."""
+"""How the iterators of the blocking client end."""
 
 import threading
 

@@ -184,8 +184,8 @@ class Ledger:
     def _check_quorum(self, node: SimNode, core: RaftCore, index: int, term: int) -> None:
         """An entry is committed only after a quorum has it on disk.
 
-        One event may commit an entry and then change the voters. So each configuration counts that was in force during
-        the event, while the log had the entry.
+        One event may commit an entry and then change the voters. So the quorum may be of any configuration that was in
+        force during the event, once the log had the entry.
         """
         by_id = node.cluster.network.by_id
 
