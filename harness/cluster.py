@@ -11,19 +11,17 @@ ended even if a test killed their supervisor. If a test fails inside the block, 
 import os
 import signal
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Literal
 
-from harness import processes, servers
+from harness import deadlines, processes, servers
 from harness.servers import Cluster, Node
 
 Service = Literal["consensus", "storage", "watch", "api"]
 SERVICES: Final[tuple[Service, ...]] = ("consensus", "storage", "watch", "api")
 BACK_WITHIN_S: Final = 90.0  # generous, because the machine may be running thirty other busy processes
-POLL_S: Final = 0.02
 
 
 @contextmanager
@@ -110,8 +108,5 @@ def _stands_still(pid: int) -> bool:
 
 
 def wait_until(condition: Callable[[], bool], what: str, within_s: float = BACK_WITHIN_S) -> None:
-    """Poll until the condition holds. Raises AssertionError with `what` if the time runs out."""
-    deadline = time.monotonic() + within_s
-    while not condition():
-        assert time.monotonic() < deadline, f"within {within_s} s: {what}"
-        time.sleep(POLL_S)
+    """Poll until the condition holds. Raises `MissedDeadline` with `what` if the time runs out."""
+    deadlines.wait_until(condition, what, within_s)

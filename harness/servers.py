@@ -21,6 +21,7 @@ from urllib.request import urlopen
 from bench import engine, messages
 from bench.http2 import ProtocolError
 from harness import processes
+from harness.deadlines import MissedDeadline
 from harness.ports import free_ports
 
 READY_WITHIN_S: Final = 60.0
@@ -37,6 +38,10 @@ class NotInstalledError(Exception):
 
 class NotReadyError(Exception):
     """A server ended or did not answer in time. The text ends with the tail of its log."""
+
+
+class NotReadyInTimeError(NotReadyError, MissedDeadline):
+    """A server runs, but did not answer in time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,10 +196,10 @@ class Node:
             except (OSError, ProtocolError) as error:
                 last = repr(error)
             if self.process is not None and self.process.poll() is not None:
-                last = f"ended with status {self.process.returncode}"
-                break
+                ended = f"ended with status {self.process.returncode}"
+                raise NotReadyError(f"{self.product.name} {self.name}: {ended}\n{self.log_tail()}")
             time.sleep(POLL_S)
-        raise NotReadyError(f"{self.product.name} {self.name}: {last}\n{self.log_tail()}")
+        raise NotReadyInTimeError(f"{self.product.name} {self.name}: {last}\n{self.log_tail()}")
 
     def call(self, path: str, message: bytes) -> bytes:
         """Make one unary call to this member."""
@@ -297,7 +302,8 @@ class Cluster:
                     if agreed == {state["member_id"]}:
                         return node
             time.sleep(POLL_S)
-        raise NotReadyError("the members do not agree on a leader\n" + "\n".join(n.log_tail() for n in self.nodes))
+        logs = "\n".join(node.log_tail() for node in self.nodes)
+        raise NotReadyInTimeError(f"the members do not agree on a leader\n{logs}")
 
     def usage(self) -> processes.Usage:
         """Memory and CPU of all members."""
@@ -370,11 +376,11 @@ def running(product: Product, size: int, parent: Path | None = None, flags: Sequ
 
 
 def wait_until(condition: Callable[[], bool], within_s: float, what: str) -> None:
-    """Poll a condition until it holds. Raises `NotReadyError` with `what` if the time runs out."""
+    """Poll a condition until it holds. Raises `NotReadyInTimeError` with `what` if the time runs out."""
     deadline = time.monotonic() + within_s
     while not condition():
         if time.monotonic() > deadline:
-            raise NotReadyError(what)
+            raise NotReadyInTimeError(what)
         time.sleep(POLL_S)
 
 

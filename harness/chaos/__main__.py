@@ -1,5 +1,5 @@
 """`make chaos`: runs with given or fresh seeds, one after the other, and their figures. `sum` totals the stored
-figures.
+figures. The exit status is 1 after a finding, and 3 if all findings are missed deadlines.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ import uvloop
 
 from harness.chaos.record import FIGURES, Record
 from harness.chaos.run import run
+from harness.chaos.verdicts import Late, Verdict, repeating_late, verdict, worst
+from harness.deadlines import MissedDeadline
 from harness.releases import release
 
 REFUSALS_SHOWN = 5
@@ -30,7 +32,7 @@ SUMMED = (
 
 
 def main() -> int:
-    """The exit status: 0 if no run had a finding."""
+    """The exit status: the worst `Verdict` of all runs."""
     parser = argparse.ArgumentParser(prog="python -m harness.chaos", description=__doc__)
     parser.add_argument("--seed", type=int, default=None, help="the first run's; the next ones count up from it")
     parser.add_argument("--seconds", type=float, default=60.0, help="of faults in each run")
@@ -39,6 +41,7 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, default=0, help="1, 3 or 5; 0: drawn, mostly 3")
     parser.add_argument("--only", action="append", default=[], help="part of the names of faults; repeatable")
     parser.add_argument("--upgrade-from", metavar="COMMIT", help="start with members of this commit and upgrade them")
+    parser.add_argument("--repeat-late", action="store_true", help="repeat a seed once if it only missed deadlines")
     parser.add_argument("--sum", type=Path, nargs="?", const=FIGURES, help="add up a file of figures instead")
     arguments = parser.parse_args()
     signal.signal(signal.SIGINT, signal.default_int_handler)  # also in the background, where SIGINT is ignored
@@ -50,24 +53,30 @@ def main() -> int:
     more = [f"--only {shlex.quote(word)}" for word in arguments.only]
     more += [f"--upgrade-from {arguments.upgrade_from}"] if earlier is not None else []
     first = arguments.seed if arguments.seed is not None else random.SystemRandom().randrange(1 << 30)
-    failed = 0
-    ends = time.monotonic() + arguments.hours * 3600
-    for seed in count(first):
-        if seed >= first + arguments.runs and time.monotonic() >= ends:
-            break
+
+    def attempt(seed: int) -> Verdict:
         size = arguments.nodes or random.Random(f"size {seed}").choice((1, 3, 3, 3, 3, 3, 3, 5))
         print(f"seed {seed}: {size} nodes, {arguments.seconds:g} s of faults", flush=True)
         try:
             record = uvloop.run(run(seed, arguments.seconds, size, arguments.only, earlier))
+        except MissedDeadline:  # of the first start; a later one arrives in an ExceptionGroup
+            traceback.print_exc(file=sys.stdout)
+            return Verdict.LATE
         except Exception:  # an error of the harness itself; the next seeds are still worth running
             traceback.print_exc(file=sys.stdout)
-            failed += 1
-            continue
+            return Verdict.FOUND
         record.more = " ".join(more)
         record.keep()
         tell(record)
-        failed += bool(record.findings)
-    return 1 if failed else 0
+        return verdict(record.findings)
+
+    verdicts = []
+    ends = time.monotonic() + arguments.hours * 3600
+    for seed in count(first):
+        if seed >= first + arguments.runs and time.monotonic() >= ends:
+            break
+        verdicts.append(repeating_late(seed, attempt) if arguments.repeat_late else attempt(seed))
+    return worst(verdicts)
 
 
 def tell(record: Record) -> None:
@@ -78,7 +87,7 @@ def tell(record: Record) -> None:
     for text, times in Counter(record.failures).most_common(REFUSALS_SHOWN):
         print(f"  refused {times} times: {text}")
     for finding in record.findings:
-        print(f"  FOUND {finding[:2000]}")
+        print(f"  {'LATE' if isinstance(finding, Late) else 'FOUND'} {finding[:2000]}")
     if record.findings:
         print(f"  kept in {record.directory}\n  again: {record.replay}")
     sys.stdout.flush()

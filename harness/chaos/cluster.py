@@ -25,6 +25,7 @@ from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.links import Network
 from harness.chaos.people import Person
 from harness.chaos.starts import PASSING, Starts
+from harness.chaos.verdicts import Late
 from harness.ports import free_ports
 from harness.servers import HOST, Node
 from quorate.proto import rpc_pb2
@@ -126,6 +127,10 @@ class Battlefield:
     def finding(self, text: str) -> None:
         self.findings.append(text)
         self.note(f"FINDING {text}")
+
+    def late(self, text: str) -> None:
+        """Record a missed deadline. It fails the run, but the run may be repeated (`verdicts.py`)."""
+        self.finding(Late(text))
 
     def note_processes(self) -> None:
         """Note the state of each process as the kernel reports it, to explain a standstill afterwards."""

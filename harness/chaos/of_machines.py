@@ -195,7 +195,7 @@ async def wall_clock(field: Battlefield, dice: random.Random, seconds: float) ->
     faked = {**FAKED_WALL_CLOCK, "FAKETIME": f"{jump_s:+d}"}
     node.may_trace = True
     product = replace(node.plain, environment={**node.plain.environment, **faked})
-    await _restart_as(field, node, product, f"{jump_s:+d} s")
+    await restart_as(field, node, product, f"{jump_s:+d} s")
 
 
 @fault("monotonic clock jumps at a restart", lambda _: "" if time_namespaces() else "time namespaces take root")
@@ -204,10 +204,11 @@ async def monotonic_clock(field: Battlefield, dice: random.Random, seconds: floa
     jump_s = str(dice.choice((1000, 86_400, 86_400 * 100)))
     elsewhere = ("unshare", "--time", "--monotonic", jump_s, "--boottime", jump_s)
     product = replace(node.plain, command=(*elsewhere, *node.plain.command))
-    await _restart_as(field, node, product, f"monotonic +{jump_s} s")
+    await restart_as(field, node, product, f"monotonic +{jump_s} s")
 
 
-async def _restart_as(field: Battlefield, node: Member, product: Product, what: str) -> None:
+async def restart_as(field: Battlefield, node: Member, product: Product, what: str) -> None:
+    """Kill the node and start it as this product. `what` describes its clock."""
     async with node.busy:
         field.note(f"restart {node.name} with its clock at {what}")
         await asyncio.to_thread(node.kill)

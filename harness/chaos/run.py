@@ -18,6 +18,7 @@ from harness.chaos.calls import AsyncCaller, refusal
 from harness.chaos.cluster import Battlefield, battlefield
 from harness.chaos.crowd import Crowd
 from harness.chaos.faults import FAULTS, Fault, NotNow
+from harness.chaos.links import Rule
 from harness.chaos.people import Person, Stranger
 from harness.chaos.plan import Planned, draw
 from harness.chaos.record import Record
@@ -38,6 +39,7 @@ POLL_S: Final = 0.05
 LOOK_AGAIN_S: Final = 1.0
 CONVERGES_WITHIN_S: Final = 90.0
 FAULTS_END_WITHIN_S: Final = 120.0
+JUDGED_WITHIN_S: Final = 90.0
 SERVED_AFTERWARDS: Final = 500  # operations after the end of all faults
 LEASES_END_WITHIN_S: Final = 30.0
 
@@ -127,6 +129,7 @@ async def run(
             if earlier is None:
                 serving = group.create_task(watch_service(ground))
                 await _break(ground, seconds, faults, only)
+                await _until_service_is_judged(ground)
                 serving.cancel()
             else:  # version 0.1.0 breaks the rule of service
                 await asyncio.gather(_break(ground, seconds, faults, only), upgrade(ground, earlier, seconds, faults))
@@ -170,7 +173,7 @@ async def _break(ground: Battlefield, seconds: float, faults: Counter[str], only
             for lane in lanes:
                 group.create_task(_lane(ground, lane, (began, began + seconds), faults, under_way))
     except TimeoutError:
-        ground.finding(f"faults did not end in {FAULTS_END_WITHIN_S} s: {under_way}")
+        ground.late(f"faults did not end in {FAULTS_END_WITHIN_S} s: {under_way}")
 
 
 async def _lane(
@@ -207,6 +210,27 @@ async def _one(ground: Battlefield, fault: Fault, dice: random.Random, seconds: 
             return True
 
 
+async def _until_service_is_judged(ground: Battlefield) -> None:
+    """Prolong a run whose faults never left a majority healthy for long: isolate one member until the others have
+    served. A run without a judged round fails.
+    """
+    if ground.rounds_served:
+        return
+    ground.network.heal()
+    for node in ground.nodes:
+        if node.product is not node.plain:  # the rule exempts a member with a faked clock
+            await of_machines.restart_as(ground, node, node.plain, "the real time")
+    isolated = random.Random(f"judged {ground.seed}").randrange(len(ground.nodes))
+    pairs = [pair for pair in of_network.everyone(ground) if isolated in pair]
+    isolation = asyncio.create_task(of_network.during(ground, "isolated", pairs, Rule(cut=True), JUDGED_WITHIN_S))
+    while not ground.rounds_served and not isolation.done():  # noqa: ASYNC110 - a counter of another task
+        await asyncio.sleep(POLL_S)
+    isolation.cancel()
+    await asyncio.wait([isolation])
+    if not ground.rounds_served:
+        ground.late(f"the rule of service was never judged: no majority served in {JUDGED_WITHIN_S:g} further seconds")
+
+
 async def _served_again(ground: Battlefield, crowd: Crowd) -> None:
     """Wait for some traffic after the last fault."""
     target = crowd.done + SERVED_AFTERWARDS
@@ -215,7 +239,7 @@ async def _served_again(ground: Battlefield, crowd: Crowd) -> None:
             while crowd.done < target:  # noqa: ASYNC110 - a counter of many clients
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
-        ground.finding(f"clients were not served after the last fault: {crowd.failures}")
+        ground.late(f"clients were not served after the last fault: {crowd.failures}")
 
 
 async def _settle(ground: Battlefield, clients: Clients) -> None:
@@ -230,7 +254,7 @@ async def _settle(ground: Battlefield, clients: Clients) -> None:
             while not await _everyone_votes(ground):  # noqa: ASYNC110 - the state of another process
                 await asyncio.sleep(0.2)
     except TimeoutError:
-        ground.finding(f"the cluster did not converge in {CONVERGES_WITHIN_S} s")
+        ground.late(f"the cluster did not converge in {CONVERGES_WITHIN_S} s")
         ground.note_processes()
         return
     try:
@@ -238,7 +262,7 @@ async def _settle(ground: Battlefield, clients: Clients) -> None:
             while await _leases(ground):  # noqa: ASYNC110 - the state of another process
                 await asyncio.sleep(0.2)
     except TimeoutError:
-        ground.finding(f"leases that nobody renews are still there: {await _leases(ground)}")
+        ground.late(f"leases that nobody renews are still there: {await _leases(ground)}")
     await _compare(ground, clients)
 
 
@@ -281,7 +305,8 @@ async def _compare(ground: Battlefield, clients: Clients) -> None:
             read = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
             contents[node.name] = [kv.SerializeToString() for kv in (await caller.unary("KV/Range", read, 20.0)).kvs]
     except grpc.RpcError as error:
-        ground.finding(f"a member does not answer in the end: {refusal(error)}")
+        report = ground.late if refusal(error)[0] == "DEADLINE_EXCEEDED" else ground.finding
+        report(f"a member does not answer in the end: {refusal(error)}")
         return
     if len(set(hashes.values())) > 1:
         ground.finding(f"the hashes differ: {hashes}")

@@ -122,7 +122,7 @@ async def watch(field: Battlefield) -> None:
             field.rounds_served = service.rounds
             if late:
                 told = ", ".join(f"{field.nodes[number].name} ({failures.get(number)})" for number in late)
-                field.finding(f"a majority is healthy, and a member of it does not serve: {told}")
+                field.late(f"a majority is healthy, and a member of it does not serve: {told}")
     finally:
         service.close()
 

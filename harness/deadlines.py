@@ -1,0 +1,20 @@
+"""A missed deadline: the only failure that a busy machine can cause, and so the only one that may be repeated."""
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+POLL_S: Final = 0.02
+
+
+class MissedDeadline(AssertionError):
+    """A condition did not come true in time. Never raise it for a wrong answer or for a process that has ended."""
+
+
+def wait_until(condition: Callable[[], object], what: str, within_s: float) -> None:
+    """Poll until the condition holds. Raises `MissedDeadline` with `what` if the time runs out."""
+    deadline = time.monotonic() + within_s
+    while not condition():
+        if time.monotonic() > deadline:
+            raise MissedDeadline(f"within {within_s:g} s: {what}")
+        time.sleep(POLL_S)
