@@ -6,6 +6,10 @@ listens beside its inbox as a PULL socket; `Outlet` is a PUSH socket.
 
 The lane has no handshake of its own and no rules about incarnations or order. `sockets` decides which frames use it,
 and falls back to libzmq when there is no lane. QUORATE_EXPRESS_LANE=off disables the lane in a process.
+
+Errors. Only the end of the stream means that the neighbour has ended. After any error of `send` or `recv`, such as
+ENOBUFS while memory is short, the same bytes are tried again in the next turn, so no frame is dropped. If the errors
+last, `Express.receive` raises BrokenLink. The process then ends, and its neighbours recover as after any restart.
 """
 
 from __future__ import annotations
@@ -24,6 +28,30 @@ KERNEL_BYTES: Final = 212_992  # requested for each direction; Linux' default li
 READ_BYTES: Final = 65_536  # per read; a larger buffer would be mapped and unmapped each time
 LARGE_READ_BYTES: Final = 1 << 20  # the same while a large frame is incomplete
 NEIGHBOURS_MAX: Final = 64  # backlog of connections that are not accepted yet
+ERRORS_S_MAX: Final = 2.0  # of consecutive errors; the loop does not sleep between the attempts
+
+
+class BrokenLink(Exception):
+    """Frames between two running processes cannot be delivered. This process has to end."""
+
+
+class Errors:
+    """The consecutive errors of one system call on one connection."""
+
+    def __init__(self, call: str) -> None:
+        self.since: float | None = None  # reset to None by a call that succeeds
+        self._call = call
+        self._last = ""
+
+    def add(self, error: OSError) -> None:
+        self._last = error.strerror or str(error)
+        if self.since is None:
+            self.since = system.clock.monotonic()
+
+    def check(self) -> None:
+        """Raise BrokenLink if the errors have lasted too long."""
+        if self.since is not None and system.clock.monotonic() - self.since > ERRORS_S_MAX:
+            raise BrokenLink(f"{self._call} on a local socket keeps failing: {self._last}")
 
 
 class Outlet:
@@ -35,13 +63,16 @@ class Outlet:
         self._connection = zmtp.Connection(zmtp.PUSH, zmtp.PULL)
         self.link = link
         self._loop = loop
-        self._rest = memoryview(b"")  # rest of a frame that the kernel accepted in part
+        self._rest = memoryview(b"")  # rest of a frame that the kernel has not accepted yet
+        self._send_errors, self._read_errors = Errors("send"), Errors("recv")
         link.send(self._connection.opening)
 
     def send(self, size: int, parts: list[bytes]) -> bool:
         """Send `parts`, `size` bytes in all, as one frame. Returns False and sends nothing while an earlier frame is
         still being written. The endpoint's descriptor becomes readable when there is room.
         """
+        if self.is_lost:
+            return True  # the neighbour ended; its frames are lost with it
         if self._rest:
             return False
         data = b"".join((zmtp.pack_header(zmtp.MESSAGE, size), *parts))
@@ -53,25 +84,37 @@ class Outlet:
 
     def _write(self, data: bytes | memoryview) -> int:
         try:
-            return self.link.send(data)
+            sent = self.link.send(data)
         except BlockingIOError:
+            sent = 0
+        except OSError as error:
+            self._send_errors.add(error)
+            # Twice: the kernel reports ECONNRESET once before the end of the stream.
+            self.is_lost = any(_read(self.link, READ_BYTES, self._read_errors) == b"" for _ in range(2))
             return 0
-        except OSError:
-            self.is_lost = True
-            return len(data)  # the neighbour ended; its frames are lost with it
+        self._send_errors.since = None
+        return sent
 
     def on_event(self, events: int) -> bool:
-        """Write the rest of a frame and read the neighbour's handshake. Returns False when the neighbour has ended."""
+        """Write the rest of a frame and read the neighbour's handshake. Returns False when the neighbour has ended.
+        Raises BrokenLink.
+        """
+        if events & ~select.EPOLLOUT:
+            data = _read(self.link, READ_BYTES, self._read_errors)
+            if data is None:
+                self._read_errors.check()
+                return True
+            if not data:
+                return False
+            self._connection.feed(data)
+            self.is_open = self._connection.is_ready
         if events & select.EPOLLOUT and self._rest:
             self._rest = self._rest[self._write(self._rest) :]
+            if self.is_lost:
+                return False
+            self._send_errors.check()
             if not self._rest:
                 self._loop.modify(self.link.fileno(), select.EPOLLIN)
-        if events & ~select.EPOLLOUT:
-            data = _read(self.link, READ_BYTES)
-            if data is not None:
-                self._connection.feed(data)
-                self.is_open = self._connection.is_ready
-                return bool(data)
         return True
 
 
@@ -82,15 +125,22 @@ class Inlet:
         self.link = link
         self.waiting: list[zmtp.Frame] = []  # frames that arrived before their predecessors
         self._connection = zmtp.Connection(zmtp.PULL, zmtp.PUSH)
+        self._errors = Errors("recv")
         link.send(self._connection.opening)
 
     def read(self) -> list[zmtp.Frame] | None:
-        """The frames that have arrived; None when the neighbour has ended."""
+        """The frames that have arrived; None when the neighbour has ended or is no PUSH socket. Raises BrokenLink."""
         size = max(READ_BYTES, min(self._connection.missing, LARGE_READ_BYTES))
-        data = _read(self.link, size)
+        data = _read(self.link, size, self._errors)
         if data is None:
+            self._errors.check()
             return []
-        return self._connection.feed(data) if data else None
+        try:
+            return self._connection.feed(data) if data else None
+        except zmtp.ProtocolError as error:
+            if self._connection.is_ready:
+                raise BrokenLink(f"a neighbour's frame is unreadable: {error}") from error
+            return None
 
 
 class Express:
@@ -119,7 +169,10 @@ class Express:
 
     def connect(self, path: Path) -> Outlet | None:
         """Connect to the neighbour that listens at `path`; None if that fails."""
-        link = system.sockets.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        try:
+            link = system.sockets.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        except OSError:
+            return None
         try:
             link.setblocking(False)
             link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, KERNEL_BYTES)
@@ -152,7 +205,7 @@ class Express:
     def receive(self, take: Callable[[zmtp.Frame], bool]) -> None:
         """Pass every frame that has arrived to `take`. `take` returns False for a frame whose predecessors are missing.
         That frame and those behind it are passed again next time, and until then nothing more is read from the
-        neighbour.
+        neighbour. Raises BrokenLink.
         """
         if self._held:
             held, self._held = self._held, []
@@ -177,10 +230,7 @@ class Express:
         self._loop.close()
 
     def _read(self, inlet: Inlet, take: Callable[[zmtp.Frame], bool]) -> None:
-        try:
-            frames = inlet.read()
-        except zmtp.ProtocolError:
-            frames = None
+        frames = inlet.read()
         if frames is None:
             del self._ends[inlet.link.fileno()]
             inlet.link.close()
@@ -225,11 +275,15 @@ class Express:
         self._loop.register(link.fileno(), select.EPOLLIN)
 
 
-def _read(link: socket.socket, size: int) -> bytes | None:
-    """Read what has arrived: empty if the other end is closed, None if there is no data."""
+def _read(link: socket.socket, size: int, errors: Errors) -> bytes | None:
+    """Read what has arrived: empty if the other end is closed, None if there is no data or an error."""
     try:
-        return link.recv(size)
+        data = link.recv(size)
     except BlockingIOError:
+        errors.since = None
         return None
-    except OSError:
-        return b""
+    except OSError as error:
+        errors.add(error)
+        return None
+    errors.since = None
+    return data

@@ -12,7 +12,7 @@ a gap in the sequence numbers would be our own bug and is asserted.
 
 Express lane. A hello says whether its sender also listens on an express lane (`express`). If so, frames use the lane as
 soon as the neighbour has accepted the connection. The sequence numbers keep the order: a frame that overtook another
-waits at the receiver. Without a lane all frames use libzmq.
+waits at the receiver, at most `GAP_S_MAX`. Without a lane all frames use libzmq.
 
 Bounds. libzmq queues at most `FRAMES_MAX` frames a direction. An express lane queues one frame beside the kernel's
 buffer. Beyond that a channel keeps its messages itself, merges them into larger frames, and reports `full` above
@@ -36,6 +36,8 @@ from quorate.wire.messages import Part
 
 FRAMES_MAX = 16  # per direction and socket: enough to overlap two processes, small enough that load turns into batches
 BACKLOG_BYTES_MAX = 64 * 1024 * 1024
+GAP_S_MAX = 10.0  # for a frame that was overtaken; it needs milliseconds unless it is lost
+GAP_STEP_S_MAX = 1.5  # counted between two checks; a longer time means that this process did not run
 IPC_PATH_BYTES_MAX = 107  # sun_path of Linux' sockaddr_un, less the terminating zero
 
 _READABLE = int(zmq.POLLIN)
@@ -224,6 +226,14 @@ class Channel:
         self._received = 0
 
 
+class _Gap(NamedTuple):
+    """A frame that has not arrived although a later one has."""
+
+    place: tuple[int, int]  # incarnation of the sender, sequence number
+    checked_at: float
+    waited_s: float
+
+
 class Endpoint:
     """This process on the node's ring: one inbox and the channels to its neighbours.
 
@@ -239,6 +249,7 @@ class Endpoint:
         self.channels: dict[Address, Channel] = {}
         self._senders: dict[int, Channel] = {}  # the same by `_sender_of`, to avoid making an address
         self.dropped_frames = 0
+        self._gaps: dict[Channel, _Gap] = {}
         self._accept: Callable[[Address], Callable[[], bytes] | None] = lambda _address: None
         self._on_open: Callable[[Channel, bytes], None] = lambda _channel, _hello: None
         self.express: express.Express | None = None
@@ -296,7 +307,10 @@ class Endpoint:
         return bool(int(inbox.get(zmq.EVENTS)) & _READABLE)
 
     def receive(self, frames_max: int = 64) -> list[tuple[Channel, list[Message]]]:
-        """Receive about `frames_max` frames without blocking: a list of (channel, messages in order)."""
+        """Receive about `frames_max` frames without blocking: a list of (channel, messages in order).
+
+        Raises BrokenLink if frames cannot be delivered; the process must end then.
+        """
         batches: list[tuple[Channel, list[Message]]] = []
         lanes = self.express
         if lanes is None:
@@ -306,7 +320,23 @@ class Endpoint:
             self._receive_mail(batches, frames_max)
         if len(batches) < frames_max:
             lanes.receive(lambda frame: self._take(frame, batches))
+        if self._gaps:
+            self.check_gaps()
         return batches
+
+    def check_gaps(self) -> None:
+        """Raise BrokenLink if a frame of a running neighbour is missing for too long. A process that calls `receive`
+        only on input calls this once a second.
+        """
+        now = system.clock.monotonic()
+        for channel, gap in list(self._gaps.items()):
+            if gap.place != (channel.peer_incarnation, channel._received) or channel.gone():
+                del self._gaps[channel]
+                continue
+            waited_s = gap.waited_s + min(now - gap.checked_at, GAP_STEP_S_MAX)
+            if waited_s > GAP_S_MAX:
+                raise express.BrokenLink(f"frame {channel._received} from {channel.peer} has not arrived")
+            self._gaps[channel] = _Gap(gap.place, now, waited_s)
 
     def _receive_mail(self, batches: list[tuple[Channel, list[Message]]], frames_max: int) -> None:
         """Read up to `frames_max` frames from the inbox of libzmq."""
@@ -333,6 +363,8 @@ class Endpoint:
         expected = channel._received
         if sequence != expected or not channel.opened:
             assert sequence >= expected, f"frame {sequence} from {channel.peer}, not {expected}"
+            if channel not in self._gaps or self._gaps[channel].place != (sender, expected):
+                self._gaps[channel] = _Gap((sender, expected), system.clock.monotonic(), 0.0)
             return False
         channel._received = expected + 1
         batches.append((channel, _messages(frame)))
