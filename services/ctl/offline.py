@@ -6,6 +6,7 @@ import fcntl
 import os
 import signal
 import sqlite3
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -16,7 +17,7 @@ import click
 from quorate.ctl import etcd_file, go_text
 from quorate.ctl.backup import say
 from quorate.ctl.file_commands import FileCommand
-from quorate.node import run_directory
+from quorate.node import ownership, run_directory
 from quorate.node.config import Config
 from quorate.node.places import RUN_LINK
 from quorate.storage import schema, snapshot
@@ -25,6 +26,7 @@ from quorate.wire.backups import STORAGE_VERSION
 from quorate.wire.versions import API_VERSION
 
 LOG_LOCK: Final = "lock"
+OWNER_POLL_S: Final = 0.1
 SAME_STORAGE: Final = (STORAGE_VERSION.removesuffix(".0"), API_VERSION)  # etcd 3.7 changed nothing in the storage
 
 
@@ -41,6 +43,7 @@ def held(config: Config) -> Iterator[Path]:
     link = Path(config.data_dir) / RUN_LINK
     run = Path(config.data_dir, link.readlink()) if link.is_symlink() else config.run_path
     with ExitStack() as locks, limited(config):
+        locks.enter_context(_owned(config))
         _own(run, config, locks)
         with suppress(FileNotFoundError):
             log = os.open(config.member_path / "wal" / LOG_LOCK, os.O_RDWR | os.O_CLOEXEC)
@@ -70,8 +73,25 @@ def limited(config: Config) -> Iterator[None]:
         signal.signal(signal.SIGALRM, before)
 
 
+def _owned(config: Config) -> ExitStack:
+    """Wait until no node and no other command uses the member's files, and lock them."""
+    is_told = False
+    while True:
+        try:
+            return ownership.take(config, create=False)
+        except ownership.InUse:
+            if not is_told:
+                is_told = True
+                _say_waiting(config)
+            time.sleep(OWNER_POLL_S)
+        except OSError as error:
+            raise click.ClickException(str(error)) from error
+
+
 def _own(run: Path, config: Config, locks: ExitStack) -> None:
-    """Lock the run directory so that no node can start. If it cannot be created, no node can start either."""
+    """Lock the run directory, so that no node of release 0.2.0 or older can start. If it cannot be created, no such
+    node can start either.
+    """
     with suppress(OSError):
         lock = run_directory.take(run, lambda _found: None, lambda: _say_waiting(config))
         locks.callback(run_directory.leave, run, lock)

@@ -43,6 +43,7 @@ def main() -> None:
     logs.start(Config(), "node")
     config = _settings(line)
     try:
+        preparation.own_directories(config)
         preparation.prepare_data_directory(config)
         lock = preparation.prepare_run_directory(config)
         try:

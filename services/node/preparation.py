@@ -9,11 +9,12 @@ import errno
 import os
 import sys
 import tempfile
+import time
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from quorate.node import flags, listening, logs, run_directory
+from quorate.node import flags, listening, logs, ownership, run_directory
 from quorate.node.config import Config
 from quorate.node.lifecycle import OperatorError
 from quorate.node.places import FATAL_FILE, RUN_LINK, SUPERVISOR_SOCKET
@@ -32,6 +33,30 @@ TRACING: Final = {  # the extra `tracing`: packages and their modules
 
 BBOLT_MARK: Final = (0xED0CDAED).to_bytes(4, sys.byteorder)  # after the header of the page
 BBOLT_MARK_AT: Final = 16
+
+OWNER_ENDS_S: Final = 2.0  # for the services of a killed node, which end a moment after its first process
+OWNER_POLL_S: Final = 0.1
+
+
+def own_directories(config: Config) -> None:
+    """Become the only user of the data and the log, for the life of the node. OperatorError if another node uses them.
+
+    Call it before anything else reads or writes there.
+    """
+    ends_at = time.monotonic() + OWNER_ENDS_S
+    while True:
+        try:
+            ownership.take(config, create=True)  # never closed: the kernel releases the locks
+        except ownership.InUse as refusal:
+            if time.monotonic() >= ends_at:
+                raise OperatorError(str(refusal)) from None
+            time.sleep(OWNER_POLL_S)
+        except OSError as error:
+            is_log = bool(config.wal_dir) and os.access(config.database_path.parent, os.R_OK)
+            path, flag = (config.wal_dir, "--wal-dir") if is_log else (config.data_dir, "--data-dir")
+            raise OperatorError(f"cannot write to {path} ({flag}): {_reason(error)}") from None
+        else:
+            return
 
 
 def prepare_data_directory(config: Config) -> None:

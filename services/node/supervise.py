@@ -208,7 +208,9 @@ def main() -> None:
 def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, Outlet]) -> Node:
     """Run the services; returns the node when they have ended."""
     directory = os.open(run_path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    fcntl.flock(directory, fcntl.LOCK_SH)  # so that systemd-tmpfiles never cleans it (tmpfiles.d(5))
+    # So that systemd-tmpfiles never cleans it (tmpfiles.d(5)). It is locked already if it also holds the Raft log.
+    with contextlib.suppress(BlockingIOError):
+        fcntl.flock(directory, fcntl.LOCK_SH | fcntl.LOCK_NB)
     if "%" in str(run_path):  # supervisor would expand % in values, and print the environment in its error message
         os.environ[RUN_DIR_VARIABLE] = f"/proc/self/fd/{directory}"
     options = ServerOptions()

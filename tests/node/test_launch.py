@@ -477,7 +477,7 @@ def test_services_start_again_after_their_run_directory_was_removed(start: Start
     node.line("ready to serve client requests")
     first = node.line("up", service="storage")["pid"]
     removed = (tmp_path / "data" / "run").resolve()
-    shutil.rmtree(removed)
+    shutil.rmtree(removed.rename(removed.with_suffix(".old")))  # in one step: the node may make a new one at once
     node.line("the run directory was removed; starting the services again with a new one", path=str(removed))
     node.line("ready to serve client requests")
     assert node.line("up", service="storage")["pid"] != first
