@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
+import sys
 import tempfile
 from contextlib import suppress
 from dataclasses import replace
@@ -13,6 +15,8 @@ from harness import servers
 from harness.servers import ROOT, NotInstalledError, Product
 
 FIRST: Final = "506c74f"  # 0.1.0
+SECOND: Final = "0927024"  # 0.2.0
+ALL: Final = (FIRST, SECOND)
 PLACE: Final = ROOT / "build" / "releases"
 
 
@@ -22,6 +26,19 @@ def release(commit: str) -> Product:
     if not directory.exists():
         _unpack(commit, directory)
     return replace(servers.quorate(directory), version=commit)
+
+
+def states(product: Product, database: Path, cluster_version: str, payloads: list[bytes]) -> list[str]:
+    """The states after each log entry, as the state machine of a release applies them (`harness.state_machine`)."""
+    done = subprocess.run(
+        [sys.executable, "-P", str(Path(__file__).with_name("state_machine.py")), str(database), cluster_version],
+        input="\n".join(payload.hex() for payload in payloads),
+        env={**os.environ, **product.environment},
+        stdout=subprocess.PIPE,
+        text=True,
+        check=True,
+    )
+    return done.stdout.splitlines()
 
 
 def _unpack(commit: str, directory: Path) -> None:

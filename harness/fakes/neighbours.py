@@ -116,7 +116,7 @@ class FakeStorage(Neighbour):
         kind, body = message
         match kind:
             case Kind.START:
-                self.starts.append(START.unpack(body))
+                self.starts.append(START.unpack_from(body))
             case Kind.ENTRY:
                 self._apply(body)
                 channel.send(Kind.APPLIED, APPLIED.pack(self.applied_index, self.durable_index))

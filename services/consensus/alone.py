@@ -11,7 +11,7 @@ history therefore begins many terms later.
 from __future__ import annotations
 
 from quorate.consensus.bootstrap import Start
-from quorate.consensus.node import known_membership
+from quorate.consensus.known_members import known_membership
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.node import logs

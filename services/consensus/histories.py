@@ -3,6 +3,9 @@
 The index alone is not enough. After a restored disk, a mixture of two backups or `--force-new-cluster` the log can have
 different entries at the indexes that the database has applied. The term of the last applied entry decides: an index and
 a term identify one entry of a cluster, and everything before it (Log Matching Property, paper 5.3).
+
+Another cluster has the same indexes and terms for other entries. So the lineage of the database (`wire.lineage`) has to
+fit the log, too.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from quorate.consensus.raft.core import RaftCore
+from quorate.wire.lineage import Lineage, checksum_of
 
 
 class Applied(NamedTuple):
@@ -27,6 +31,19 @@ class Verdict(Enum):
     OTHER = "other"  # the database has applied an entry that was never committed in this log
     AHEAD = "ahead"  # no contradiction, but the log is not known to be committed that far
     LOST = "lost"  # the log had the entry, because storage applied it from there, and has lost it
+
+
+def contradiction(core: RaftCore, cluster_id: int, lineage: Lineage) -> str:
+    """Why a database is not of this cluster, although its last entry may have the index and the term of one in the log.
+
+    Empty if nothing contradicts. Call it only if the log has an entry with that index and term, or begins after it.
+    """
+    if lineage.is_foreign_to(cluster_id):
+        return f"it belongs to the cluster {lineage.cluster_id:x}, and the log to the cluster {cluster_id:x}"
+    payload = core.payload_at(lineage.witness_index)
+    if payload is not None and checksum_of(payload) != lineage.witness_checksum:
+        return f"it belongs to another cluster with the same id, which had another entry {lineage.witness_index}"
+    return ""
 
 
 def judge(core: RaftCore, applied: Applied, is_new_log: bool, cluster_index: int | None) -> Verdict:

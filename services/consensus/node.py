@@ -13,13 +13,13 @@ from quorate.consensus.frames import Call, CallReply
 from quorate.consensus.handover import Resignation
 from quorate.consensus.healing import AILMENT as LOST_LOG
 from quorate.consensus.healing import Rejoining
+from quorate.consensus.known_members import known_membership
 from quorate.consensus.member_rules import Rules
-from quorate.consensus.membership import Membership
 from quorate.consensus.neighbours import Network, Parts, SnapshotCourier, Times
 from quorate.consensus.publisher import Publisher
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.log import ALL_BYTES
-from quorate.consensus.raft.messages import Entry, EntryKind, HardState, RaftConfig
+from quorate.consensus.raft.messages import HardState, RaftConfig
 from quorate.consensus.rebuilding import AILMENT as LOST_DATABASE
 from quorate.consensus.rebuilding import Rebuilding
 from quorate.consensus.replacing import Replacing
@@ -27,15 +27,6 @@ from quorate.consensus.wal import Wal
 from quorate.node.config import Config
 from quorate.wire import system
 from quorate.wire.sockets import Channel, Endpoint
-
-
-def known_membership(membership: Membership, entries: list[Entry], index: int) -> Membership:
-    """Apply `entries` to `membership`, up to `index`."""
-    for entry in entries:
-        if membership.index < entry.index <= index:
-            change = membership.with_conf if entry.kind == EntryKind.CONF else membership.with_attributes
-            membership = change(entry.index, entry.payload)
-    return replace(membership, index=max(index, membership.index))
 
 
 def hard_state_of(wal: Wal) -> HardState:
@@ -94,6 +85,8 @@ class Node(Parts):
         self._publisher = Publisher(driver, config.name, config.advertise_client_urls)
         self._fitness = Fitness(round(times.election_s / times.tick_s), times.election_s)
         self._resignation = Resignation(driver, self._fitness)
+        driver.members.recall_versions(start.meta.membership, start.wal.recovered)
+        driver.stream.version_at = driver.members.version_at
         is_voter = driver.core.conf_state.is_voter(driver.member_id)
         driver.stream.is_founded = start.is_new and is_voter
         driver.stream.is_new_log = self.rejoining.is_recovering or (start.is_new and not is_voter)

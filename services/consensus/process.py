@@ -10,7 +10,8 @@ from quorate.consensus.bootstrap import Start
 from quorate.consensus.driver import Driver
 from quorate.consensus.figures import figures
 from quorate.consensus.inquiries import Inquiries
-from quorate.consensus.node import Node, known_membership
+from quorate.consensus.known_members import known_membership
+from quorate.consensus.node import Node
 from quorate.consensus.peers import Peers
 from quorate.consensus.round_trips import RoundTrips
 from quorate.consensus.snapshots import Snapshots

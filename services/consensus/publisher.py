@@ -54,6 +54,13 @@ class Publisher:
                 local_member_id=f"{own.id:x}",
                 cluster_id=f"{membership.cluster_id:x}",
             )
+        version = ""
+        if core.role is RaftRole.LEADER:
+            too_old = {0} if membership.level.number else set()  # such a member applies no further entries
+            version = new_cluster_version(membership.cluster_version, self._gate.known_levels() - too_old)
+        if is_published and not version:
+            self._leader_id = NOBODY  # the next proposal need not wait
+            return
         if now < self._next_try and core.leader_id == self._leader_id:
             return
         self._retry_s = RETRY_S if core.leader_id != self._leader_id else min(2 * self._retry_s, RETRY_S_MAX)
@@ -62,9 +69,7 @@ class Publisher:
         if not is_published:
             core.propose(pack_attributes(own.id, self._name, self._client_urls), kind=EntryKind.ATTR)
             driver.schedule()
-        if core.role is not RaftRole.LEADER or membership.cluster_version == CLUSTER_VERSION:
-            return
-        if version := new_cluster_version(membership.cluster_version, self._gate.known_levels()):
+        if version:
             core.propose(pack_cluster_version(version), kind=EntryKind.ATTR)
             driver.schedule()
 
@@ -77,8 +82,10 @@ def new_cluster_version(current: str, known: Set[int | None]) -> str:
     """The cluster version to set; empty to leave the current one.
 
     `known` has the levels that the members know, and None if one is not connected. The members of a new cluster are all
-    new, so it does not wait for them.
+    new, so it does not wait for them. The version falls again when a member goes back to 0.1.0, because it selects a
+    rule of the state machine (`storage.judge`).
     """
-    if 0 in known:
-        return "" if current else CLUSTER_VERSION_OF_LEVEL_0
-    return "" if current and None in known else CLUSTER_VERSION
+    if current and None in known and 0 not in known:
+        return ""
+    wanted = CLUSTER_VERSION_OF_LEVEL_0 if 0 in known else CLUSTER_VERSION
+    return "" if wanted == current else wanted

@@ -19,6 +19,7 @@ from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import Entry, EntryKind, Role
 from quorate.node.lifecycle import OperatorError
 from quorate.wire import messages
+from quorate.wire.lineage import Lineage
 from quorate.wire.messages import ENTRY, IMAGE, START, STORAGE_HELLO, STORAGE_PLACE, Kind
 from quorate.wire.sockets import Channel
 
@@ -54,6 +55,9 @@ class StorageStream:
         self.cluster_index: int | None = None  # confirmed by a quorum after storage connected; None until then
         self.is_new_log = False  # the log began empty beside an older database: a member that joins or recovers
         self.is_founded = False  # this process founded the cluster, so no other member can replace an older database
+        self.version_at: Callable[[int], str] = lambda _index: ""  # the cluster version after a log index
+        self._lineage: Lineage | None = None  # of the database; None if storage is of a version that reports none
+        self._is_own = False  # the lineage was compared with the log, and fits
         self._applied = Applied(0, 0)  # last entry of the database, as storage reported it when it connected
         self._directory = directory
         self._core = core
@@ -95,6 +99,9 @@ class StorageStream:
         self.durable_index, is_anew = STORAGE_HELLO.unpack_from(hello)
         says_place = len(hello) >= STORAGE_HELLO.size + STORAGE_PLACE.size
         self._applied = Applied(*STORAGE_PLACE.unpack_from(hello, STORAGE_HELLO.size)) if says_place else Applied(0, 0)
+        further = hello[STORAGE_HELLO.size + STORAGE_PLACE.size :]
+        self._lineage = Lineage.unpack(further) if further else None
+        self._is_own = False
         self.cluster_index = None
         self.is_anew = self.is_anew or bool(is_anew)
         self.is_open = self.lacks_image = self.is_installing = False
@@ -125,13 +132,15 @@ class StorageStream:
         self.is_open = True
         self._courier().installed(start)
         meta = self._meta()
+        version = b"" if self._lineage is None else self.version_at(start).encode()
         self.channel.send(
-            Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, start + 1, core.commit_index)
+            Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, start + 1, core.commit_index), version
         )
 
     def recall_commit(self) -> None:
-        """Tell the core the last entry that the database had when storage connected."""
-        self._core.recall_commit(*self._applied)
+        """Tell the core the last entry that the database had when storage connected, unless it is another cluster's."""
+        if self._core.term_at(self._applied.index) == self._applied.term and not self._contradiction():
+            self._core.recall_commit(*self._applied)
 
     @property
     def awaits_cluster_index(self) -> bool:
@@ -147,11 +156,13 @@ class StorageStream:
         core, applied = self._core, self._applied
         match histories.judge(core, applied, self.is_new_log, self.cluster_index):
             case Verdict.SAME:
-                return True
+                if found := self._contradiction():
+                    self._disown(found)
+                return not found
             case Verdict.AHEAD:
                 return False
             case Verdict.OTHER:
-                self._disown()
+                self._disown(f"its last entry, {applied.index} of term {applied.term}, is not in the log")
                 return False
             case Verdict.LOST:
                 if self.is_founded or core.conf_state.members() <= {core.id}:
@@ -159,9 +170,15 @@ class StorageStream:
                 loss = f"storage has applied entry {applied.index} of term {applied.term}, and the log ends at "
                 raise forgotten.leave_mark(self._directory, f"{loss}{core.last_index}")
 
-    def _disown(self) -> None:
-        core, applied = self._core, self._applied
-        found = f"its last entry, {applied.index} of term {applied.term}, is not in the log"
+    def _contradiction(self) -> str:
+        if self._is_own or self._lineage is None:
+            return ""
+        found = histories.contradiction(self._core, self._meta().membership.cluster_id, self._lineage)
+        self._is_own = not found
+        return found
+
+    def _disown(self, found: str) -> None:
+        core = self._core
         if core.first_index > 1 and core.conf_state.members() <= {core.id}:
             raise OperatorError(
                 f"the database and the log are of different histories ({found}), and the log does not reach back to "

@@ -57,7 +57,14 @@ def restore(backup: Path, config: Config, wishes: Wishes) -> Meta:
     try:
         target = draft / config.database_path.relative_to(config.member_path)
         _write_database(backup, found.content_bytes, target)
-        database.renew(target, meta.snapshot_index, log.FIRST_TERM, wishes.bump_revision, wishes.mark_compacted)
+        database.renew(
+            target,
+            meta.snapshot_index,
+            log.FIRST_TERM,
+            wishes.bump_revision,
+            wishes.mark_compacted,
+            meta.membership.cluster_id,
+        )
         if config.wal_dir:
             _begin(begun, config.wal_path)
         log.write_log(config.wal_path if config.wal_dir else draft / "wal", meta)

@@ -33,6 +33,7 @@ from quorate.wire.requests import LEASE_COST_BYTES, plain_put_end, put_cost, txn
 from quorate.wire.stamps import split
 from quorate.wire.v2 import Method, V2Error
 from quorate.wire.v2 import Request as V2Request
+from quorate.wire.versions import CLUSTER_VERSION_OF_LEVEL_0
 
 AUTH_COMMANDS: Final = frozenset(
     {Op.AUTH_ENABLE, Op.AUTH_DISABLE, Op.USER_ADD, Op.USER_DELETE, Op.USER_CHANGE_PASSWORD, Op.USER_GRANT_ROLE}
@@ -150,6 +151,10 @@ class Applier:
                 store.moments.note(revision + 1, unix_s, user, op)
                 revision = store.revision
         return results
+
+    def follow_cluster_version(self, version: str) -> None:
+        """Apply the next entries by the rules of this cluster version (see `judge`)."""
+        self.judge.follows_first_release = version == CLUSTER_VERSION_OF_LEVEL_0
 
     # --- keys --------------------------------------------------------------------------------------------------------
 

@@ -21,11 +21,10 @@ from quorate.proto import auth_pb2, rpc_pb2
 from quorate.storage.permissions import IntervalSet, is_valid_grant
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
-from quorate.wire.identity import Caller, Credentials, TokenGrant
+from quorate.wire.identity import ROOT, Caller, Credentials, TokenGrant
 from quorate.wire.messages import Op
 from quorate.wire.ranges import OPEN_END
 
-ROOT: Final = "root"
 FIRST_REVISION: Final = 1
 READ: Final = auth_pb2.Permission.READ
 WRITE: Final = auth_pb2.Permission.WRITE
@@ -100,6 +99,11 @@ class AuthStore:
         """
         if self.enabled and (caller is None or not caller.name):
             raise CallFailed(errors.USER_EMPTY)
+
+    def check_existing_user(self, caller: Caller | None) -> None:
+        """CallFailed unless auth is disabled or the caller is a user."""
+        if self.enabled:
+            self._known(caller)
 
     def check_keys(self, caller: Caller | None, write: bool, key: bytes, range_end: bytes = b"") -> None:
         """CallFailed unless auth is disabled or the caller may read (write) every key of the interval."""

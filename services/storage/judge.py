@@ -2,6 +2,11 @@
 
 An identity is decoded and looked up once. Its permissions are cached until the auth state changes. Root may do
 everything. The most frequent requests (one key, no options) are checked without a protobuf message.
+
+Commands are judged when they are applied, so a change of a rule here is a change of the state machine. It needs a gate
+(`wire.levels`), and tests/storage/test_releases.py compares the releases. One rule differs between them: version 0.1.0
+refuses the lease commands of a caller that is no user, and version 0.2.0 accepts them. This version proposes no such
+command (`api.calls.lease_commands`). If an older member proposed one, the cluster version at its log index decides.
 """
 
 from __future__ import annotations
@@ -29,6 +34,7 @@ OPEN: Final = frozenset(
         *(Op.V2, Op.V2_WAIT, Op.V2_STATISTICS),  # the v2 API has its own users, which api checks
     }
 )
+LEASE_COMMANDS: Final = frozenset({Op.LEASE_GRANT, Op.LEASE_REVOKE, Op.LEASE_KEEP_ALIVE})
 CALLERS_MAX: Final = 65_536  # size of the cache; when it is exceeded, all callers are looked up again
 NOBODY: Final = Caller("", 0)
 
@@ -44,6 +50,7 @@ class Judge:
     """Checks callers: `check` raises CallFailed if the request is not allowed. Call it only while auth is enabled."""
 
     def __init__(self, auth: AuthStore, lessor: Lessor) -> None:
+        self.follows_first_release = False  # the cluster version says that a member has version 0.1.0
         self._auth = auth
         self._access = Access(auth, lessor.keys_of)
         self._lessor = lessor
@@ -82,6 +89,8 @@ class Judge:
                     return
         elif identity == UNJUDGED and op not in OPEN:
             raise CallFailed(errors.AUTH_OLD_REVISION)  # auth was enabled since
+        elif self.follows_first_release and op in LEASE_COMMANDS:
+            self._auth.check_existing_user(caller)
         check = self._checks.get(op)
         if check is not None:
             check(caller, body)

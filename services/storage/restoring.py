@@ -19,8 +19,9 @@ from typing import Final
 import google_crc32c
 
 from quorate.node.directories import sync_directory
-from quorate.storage import hashkv, moments, schema, snapshot
+from quorate.storage import hashkv, lineage, moments, schema, snapshot
 from quorate.storage.database import checked
+from quorate.wire.lineage import NO_ENTRY, Lineage
 from quorate.wire.messages import MAIN_SHIFT
 
 DIGEST_BYTES: Final = 32
@@ -130,13 +131,13 @@ def hash_of(path: Path, revision: int, compact_revision: int) -> int:
     return hashkv.hash_kv(path, compact_revision, revision + 1 << MAIN_SHIFT)
 
 
-def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool = False) -> None:
+def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool = False, cluster_id: int = 0) -> None:
     """Turn a closed database into the start of a new cluster. It is synced when this returns.
 
     `bump` is added to the revision, so that it is above every revision that the old cluster issued after the backup.
     With `mark_compacted`, everything up to the new revision is compacted, so that older watches end with an error.
     Alarms are deleted: they name members that no longer exist, and all new members start with the same data. Tokens are
-    deleted, too.
+    deleted, too. The database names `cluster_id` afterwards, or no cluster if that is 0.
     """
     connection = schema.open_writer(path)
     try:
@@ -144,6 +145,7 @@ def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool
         connection.execute("BEGIN IMMEDIATE")
         connection.execute("DELETE FROM alarm")
         connection.execute("DELETE FROM renewal")  # they refer to the old cluster's log
+        connection.execute(lineage.WRITE, lineage.row_of(Lineage(cluster_id, index, NO_ENTRY)))
         connection.execute("DELETE FROM auth WHERE kind = 'token'")
         connection.execute("UPDATE state SET applied_index = ?, applied_term = ?", (index, term))
         connection.execute("UPDATE state SET revision = revision + ?", (bump,))

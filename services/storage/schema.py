@@ -6,6 +6,7 @@
 | state      | the only row of marks: applied index and term, revision, compaction                             |
 | lease      | a lease and the seconds it has after a restart                                                  |
 | renewal    | the leases granted or renewed at some log indexes; later rows override earlier ones             |
+|            | (row 0 has no leases and names the cluster: see `lineage`)                                      |
 | attachment | a key under a lease, so that a start need not read every KeyValue                               |
 | alarm      | an active alarm                                                                                 |
 | auth       | a user, role, token or the state of auth                                                        |

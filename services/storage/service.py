@@ -61,6 +61,7 @@ from quorate.wire.messages import (
     chunks_of,
 )
 from quorate.wire.sockets import Address, Channel, Endpoint, Message
+from quorate.wire.versions import cluster_version_in
 from quorate.wire.watching import STORAGE_TO_WATCH_HELLO, unpack_history_read
 
 if TYPE_CHECKING:
@@ -251,7 +252,7 @@ class Service:
         # failure. Entries above it that are already applied are sent again and ignored.
         # A rebuilt database counts as a normal one, also for a consensus that starts later.
         marks = self.state.database.marks
-        place = STORAGE_PLACE.pack(marks.applied_index, marks.applied_term)
+        place = STORAGE_PLACE.pack(marks.applied_index, marks.applied_term) + self.state.lineage.current.pack()
         return STORAGE_HELLO.pack(self.state.database.durable_index, self._is_anew and not self._is_rebuilt) + place
 
     @property
@@ -306,10 +307,7 @@ class Service:
                 case Kind.DIRECT:
                     self._permit_direct_reads(body)
                 case Kind.START:
-                    self._direct_reads.end()
-                    cluster_id, member_id, _first, self._current_from = START.unpack(body)
-                    self.headers.identify(cluster_id, member_id)
-                    self._started = True
+                    self._start(body)
                 case Kind.ROLE:
                     self._role = Role.unpack(body)
                     if not self._role.is_leader:
@@ -336,6 +334,16 @@ class Service:
                     self.is_stopping = True
                 case _:
                     raise AssertionError(f"{channel.peer} sent a message of kind {kind}")
+
+    def _start(self, body: bytes) -> None:
+        self._direct_reads.end()
+        cluster_id, member_id, _first, self._current_from = START.unpack_from(body)
+        self.headers.identify(cluster_id, member_id)
+        self.applier.follow_cluster_version(body[START.size :].decode())
+        # Consensus also sends START while it has no log to compare with, so that its status can be read.
+        self._started = not (cluster_id and self.state.lineage.current.is_foreign_to(cluster_id))
+        if not self._started:
+            self._log.error("the database is of another cluster and is not served")
 
     def _answer(self, body: bytes) -> None:
         for chunk in chunks_of(body):
@@ -369,10 +377,14 @@ class Service:
     def _apply(self, body: bytes) -> None:
         index, term, kind = ENTRY.unpack_from(body)
         marks = self.state.database.marks
+        if kind == EntryKind.ATTR and (version := cluster_version_in(body[ENTRY.size :])) is not None:
+            self.applier.follow_cluster_version(version)  # also if it is applied already: START had an earlier one
         if index <= marks.applied_index:
             return
         assert index == marks.applied_index + 1, f"entry {index} follows {marks.applied_index}"
         self.headers.reach_term(term)
+        if index >= self.state.lineage.due_index:
+            self.state.lineage.note(self.headers.cluster_id, index, body[ENTRY.size :], kind)
         if kind == EntryKind.BATCH:
             began = system.clock.perf_counter()
             member_id = self.headers.member_id

@@ -11,10 +11,12 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from quorate.proto import rpc_pb2
+from quorate.storage import lineage
 from quorate.storage.alarms import Alarms
 from quorate.storage.auth import AuthStore, Change
 from quorate.storage.database import Database
 from quorate.storage.lessor import Lessor
+from quorate.storage.lineage import StoredLineage
 from quorate.storage.mvcc import Store
 from quorate.storage.schema import DamagedDatabase, opened, sealed
 from quorate.storage.v2 import tables as v2_tables
@@ -61,6 +63,7 @@ class State:
             read("attachment", "key, lease"),
             now,
         )
+        self.lineage = StoredLineage(self.database)
         self.auth = AuthStore(token_ttl_ms)
         self.auth.load((Change(*row) for row in read("auth", "kind, name, value")), int(now * 1000))
         alarms = [(kind, _unsigned(member)) for kind, member in read("alarm", "kind, member_id")]
@@ -103,7 +106,7 @@ class State:
             lessor.dirty_leases = set()
         renewals, is_all = lessor.take_renewals()
         if is_all:
-            later("DELETE FROM renewal")
+            later("DELETE FROM renewal WHERE id != ?", lineage.ROW_ID)
         if renewals:
             later("INSERT INTO renewal (leases, crc) VALUES (?, ?)", *sealed((bytes(renewals),)))
         if lessor.dirty_keys:

@@ -17,6 +17,7 @@ _GRANT: Final = Struct("<QH")
 _CREDENTIALS: Final = Struct("<QB")
 _AUTH_STATE: Final = Struct("<BQ")
 
+ROOT: Final = "root"  # the name of a user and of a role
 NODE: Final = b"node"  # the node's own requests, which may read what root may read
 
 

@@ -291,10 +291,12 @@ def _unpack_results(body: bytes) -> tuple[int, int, int, list[tuple[int, bytes]]
 
 ENTRY: Final = Struct("<QQB")  # log index, term, EntryKind; the payload follows
 START: Final = Struct("<QQQQ")  # cluster id, member id, log index of the first ENTRY that follows, current commit index
+# If the hello had a STORAGE_LINEAGE, the cluster version before the first ENTRY follows START, as UTF-8.
 APPLIED: Final = Struct("<QQ")  # applied index, durable applied index (committed to the database and synced)
 # durable applied index: earlier entries can be dropped; whether the database replaces a damaged one
 STORAGE_HELLO: Final = Struct("<QB")
 STORAGE_PLACE: Final = Struct("<QQ")  # follows it: applied index and its term; older versions of storage omit them
+STORAGE_LINEAGE: Final = Struct("<QQQ")  # follows the place: wire.lineage.Lineage; omitted up to version 0.2.0
 SPACE: Final = Struct("<q")  # bytes that fit under the quota, negative when it is used up; UNBOUNDED without one
 UNBOUNDED: Final = (1 << 63) - 1
 ROLE: Final = Struct(

@@ -10,7 +10,7 @@ from quorate.consensus import bootstrap
 from quorate.consensus.alone import go_alone
 from quorate.consensus.bootstrap import Start
 from quorate.consensus.joining import Known
-from quorate.consensus.node import known_membership
+from quorate.consensus.known_members import known_membership
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.node.config import Config

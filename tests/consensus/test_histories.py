@@ -13,6 +13,7 @@ from quorate.consensus.forgotten import MARK
 from quorate.consensus.histories import Applied, Verdict, judge
 from quorate.consensus.wal_format import DamagedLog
 from quorate.node.lifecycle import OperatorError
+from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
 from quorate.wire.messages import STORAGE_PLACE, Kind
 from quorate.wire.sockets import Channel, Message
 from tests.consensus.raft.cores import make_core
@@ -113,5 +114,46 @@ def test_a_log_without_entries_that_storage_applied_is_marked(tmp_path: Path) ->
                 with pytest.raises(DamagedLog, match="storage has applied entry 1000 of term 1, and the log ends at 0"):
                     await asyncio.wait_for(driver.failure, 10)
             assert (driver.wal.directory / MARK).exists()
+
+    run(scenario())
+
+
+class NamedStorage(PlacedStorage):
+    """Also reports the lineage of its database."""
+
+    def __init__(self, run_directory: Path, index: int, term: int, lineage: Lineage) -> None:
+        self.lineage = lineage
+        super().__init__(run_directory, [], index, term)
+
+    def hello(self) -> bytes:
+        return super().hello() + self.lineage.pack()
+
+
+@pytest.mark.parametrize("witness", ["none", "the same", "another", "of a restore"])
+@pytest.mark.parametrize("cluster", ["none", "the same", "another"])
+def test_a_database_at_an_entry_of_this_log_needs_its_lineage_too(tmp_path: Path, cluster: str, witness: str) -> None:
+    async def scenario() -> None:
+        loop = asyncio.get_running_loop()
+        async with member(tmp_path) as driver:
+            first, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
+            with closing(first, api):
+                for neighbour in (first, api):
+                    neighbour.attach(loop)
+                await until(lambda: api.channel.opened)
+                api.propose(b"a")
+                await grown(first.state, 1)
+            index, own = first.state[0].index, driver.membership.cluster_id
+            checksum = checksum_of(driver.core.payload_at(index))
+            checksums = {"the same": checksum, "another": checksum ^ 1, "of a restore": NO_ENTRY}
+            lineage = Lineage(
+                {"none": 0, "the same": own, "another": own ^ 1}[cluster],
+                *((index, checksums[witness]) if witness in checksums else ()),
+            )
+            storage = NamedStorage(tmp_path, index, driver.core.term_at(index), lineage)
+            with closing(storage):
+                storage.attach(loop)
+                await until(lambda: storage.disowned or storage.starts)
+                is_own = cluster != "another" and witness in ("none", "the same")
+                assert (is_own, not is_own) == (bool(storage.starts), bool(storage.disowned))
 
     run(scenario())

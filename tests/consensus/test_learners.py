@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.consensus.alone import go_alone
+from quorate.consensus.known_members import known_membership
 from quorate.consensus.member_rules import Rules, check_add
 from quorate.consensus.membership import (
     Member,
@@ -22,7 +23,6 @@ from quorate.consensus.membership import (
     pack_peer_urls,
     unpack_meta,
 )
-from quorate.consensus.node import known_membership
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from tests.consensus.test_alone import begin

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.consensus.known_members import KnownMembers, known_membership
 from quorate.consensus.member_rules import Rules, check_add, check_remove, check_urls_free, checked_urls
 from quorate.consensus.membership import (
     Member,
@@ -26,7 +27,7 @@ from quorate.consensus.membership import (
 )
 from quorate.consensus.meta import MetaFiles
 from quorate.consensus.raft.confchange import encode
-from quorate.consensus.raft.messages import ConfState
+from quorate.consensus.raft.messages import ConfState, Entry, EntryKind
 from quorate.consensus.wal_format import DamagedLog
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
@@ -244,3 +245,14 @@ def test_an_address_belongs_to_one_member() -> None:
     with pytest.raises(CallFailed) as raised:
         check_urls_free(THREE, ["http://10.0.0.1:2380"], but=2)
     assert errors.PEER_URL_EXIST == raised.value.error
+
+
+def test_the_cluster_version_is_known_at_each_index_after_a_restart() -> None:
+    founded = Membership.founded([Member(1, ("http://a:2380",))])
+    versions = {2: "3.6.0", 5: "3.7.0", 7: "3.6.0"}
+    entries = [Entry(index, 1, EntryKind.ATTR, pack_cluster_version(one)) for index, one in versions.items()]
+    known = KnownMembers(known_membership(founded, entries, 6))
+    known.recall_versions(founded, entries)
+    known.apply(entries[-1])
+    expected = ["", "3.6.0", "3.6.0", "3.6.0", "3.7.0", "3.7.0", "3.6.0"]
+    assert expected == [known.version_at(index) for index in range(1, 8)]

@@ -14,6 +14,9 @@ from quorate.consensus.publisher import new_cluster_version
         ("3.6.0", {0, 1}, ""),
         ("3.6.0", {1, None}, ""),
         ("3.6.0", {1}, "3.7.0"),
+        ("3.7.0", {1}, ""),
+        ("3.7.0", {1, None}, ""),
+        ("3.7.0", {0, 1, None}, "3.6.0"),
     ],
 )
 def test_the_cluster_version_waits_for_the_oldest_member(current, known, expected):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorate.api.calls.protocols import Done
-from quorate.wire.messages import Kind
+from quorate.wire.messages import CHUNK_BYTES_MAX, COMMANDS_MAX, Kind
 from quorate.wire.sockets import Channel
 
 
@@ -47,6 +47,14 @@ class Lane:
         """Send the commands of this lane to another neighbour from now on."""
         self.sent_as = int(sent_as)
         self.channel = channel
+
+    def keep_with_next(self, body_bytes: int) -> None:
+        """Close the open chunk if the next command would fill it, so that the command after it gets the same chunk."""
+        chunk = self.open
+        if chunk is not None and (len(chunk.dones) + 1 >= COMMANDS_MAX or self.bytes + body_bytes >= CHUNK_BYTES_MAX):
+            self.full.append(chunk)
+            self.open = None
+            self.bytes = 0
 
     def drop(self, waiting: Waiting) -> None:
         """Remove an unsent chunk from this lane once all its callers have given up."""

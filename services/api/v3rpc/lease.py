@@ -11,6 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from quorate.api.calls import lease_commands
 from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.protocols import CallStream, Done
@@ -77,7 +78,7 @@ class Lease:
         if self._quota.refuses(LEASE_COST_BYTES, done, expires_at):
             return
         if request.ID:
-            self._ring.add(self._ring.writes, Op.LEASE_GRANT, body, done, expires_at, context.identity)
+            lease_commands.order(self._ring, Op.LEASE_GRANT, body, done, expires_at, context.identity)
         else:
             self._grant_any(request, context, done, expires_at)
 
@@ -98,11 +99,11 @@ class Lease:
                 done(failed.error.code, failed.error.text, b"")
 
         body = request.SerializeToString()
-        self._ring.add(self._ring.writes, Op.LEASE_GRANT, body, granted, expires_at, context.identity)
+        lease_commands.order(self._ring, Op.LEASE_GRANT, body, granted, expires_at, context.identity)
 
     def revoke(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         LeaseRevokeRequest.FromString(body)
-        self._ring.add(self._ring.writes, Op.LEASE_REVOKE, body, done, expires_at, context.identity)
+        lease_commands.order(self._ring, Op.LEASE_REVOKE, body, done, expires_at, context.identity)
 
     def time_to_live(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         LeaseTimeToLiveRequest.FromString(body)
@@ -196,7 +197,7 @@ class _KeepAlive:
             return
         identity = self._context.identity
         try:
-            self._ring.add(self._ring.writes, Op.LEASE_KEEP_ALIVE, body, partial(answered, body), identity=identity)
+            lease_commands.order(self._ring, Op.LEASE_KEEP_ALIVE, body, partial(answered, body), None, identity)
         except CallFailed as failed:
             self._answered(failed.error.code, failed.error.text, b"")
 

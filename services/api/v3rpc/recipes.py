@@ -96,7 +96,8 @@ class Keys:
         return LeaseGrantResponse.FromString(answer).ID
 
     async def revoke(self, lease_id: int) -> None:
-        await self._order(Op.LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id))
+        body = LeaseRevokeRequest(ID=lease_id).SerializeToString()
+        await self._asked(lambda done: self._lease.revoke(body, self._context, done, None))
 
     async def _order(self, op: int, request: Message) -> bytes:
         return await self._ask(self._ring.writes, op, request)

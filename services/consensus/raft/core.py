@@ -187,6 +187,12 @@ class RaftCore:
         """The term of the entry at `index`; None if the entry is not in the log."""
         return self._state.log.term(index)
 
+    def payload_at(self, index: int) -> bytes | None:
+        """The payload of the entry at `index`; None if the entry is not in the log."""
+        if not self.first_index <= index <= self.last_index:
+            return None
+        return self._state.log.entries(index, index, 1)[0].payload
+
     @property
     def confirmed_read_seq(self) -> int:
         """The newest round of reads that a quorum has confirmed to this leader."""

@@ -1,0 +1,74 @@
+"""Orders the lease commands of a caller in forms that all releases apply alike.
+
+The name in a certificate or a JWT need not be a user's. Such a caller may grant a lease, and renew or revoke one that
+has no keys, as in etcd. Version 0.1.0 refuses these commands when it applies them, and version 0.2.0 accepts them. A
+check before the log would not be enough, because the user can be deleted while the command is in transit.
+
+So the outcome never depends on whether the caller is a user. A grant carries the identity `ANY_CALLER`. A renewal or
+revocation is two commands in one chunk. The first carries `ANY_CALLER` and succeeds if the lease has no keys. The
+second carries the caller's identity and decides if the lease has keys. After a successful first command, the second
+changes nothing, whether it is refused or not.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.api.calls.protocols import Done
+from quorate.api.calls.ring import Ring
+from quorate.wire import errors
+from quorate.wire.errors import CallFailed
+from quorate.wire.identity import ROOT, UNJUDGED, Caller
+from quorate.wire.messages import Op
+
+# The user root exists while auth is enabled. With an outdated auth revision it has no permission for any key.
+ANY_CALLER: Final = Caller(ROOT, 0).pack()
+_ALWAYS_ALIKE: Final = (b"", ROOT.encode())  # names: all releases refuse a caller without a name, and accept root
+
+Answer = tuple[int, str, bytes]
+
+
+def identities(op: int, identity: bytes) -> tuple[bytes, ...]:
+    """The identities of the commands that a caller's LEASE_GRANT, LEASE_KEEP_ALIVE or LEASE_REVOKE becomes."""
+    if identity[len(UNJUDGED) :] in _ALWAYS_ALIKE:
+        return (identity,)
+    return (ANY_CALLER,) if op == Op.LEASE_GRANT else (ANY_CALLER, identity)
+
+
+def order(ring: Ring, op: int, body: bytes, done: Done, expires_at: float | None, identity: bytes) -> None:
+    """Send a lease command through the log. `done` is called once, unless this raises CallFailed like `Ring.add`."""
+    first, *others = identities(op, identity)
+    if not others:
+        ring.add(ring.writes, op, body, done, expires_at, first)
+        return
+    pair = _Pair(done)
+    ring.writes.keep_with_next(len(body))
+    ring.add(ring.writes, op, body, pair.without_keys, expires_at, first)
+    try:
+        ring.add(ring.writes, op, body, pair.with_keys, expires_at, identity)
+    except CallFailed as failed:
+        pair.with_keys(failed.error.code, failed.error.text, b"")
+
+
+class _Pair:
+    """Passes on the answer to the first command, or the answer to the second if the lease has keys."""
+
+    __slots__ = ("_done", "_has_keys", "_second")
+
+    def __init__(self, done: Done) -> None:
+        self._done = done
+        self._has_keys = False
+        self._second: Answer | None = None  # an answer that came before that of the first command
+
+    def without_keys(self, code: int, message: str, response: bytes) -> None:
+        self._has_keys = message == errors.AUTH_OLD_REVISION.text
+        if not self._has_keys:
+            self._done(code, message, response)
+        elif self._second is not None:
+            self._done(*self._second)
+
+    def with_keys(self, code: int, message: str, response: bytes) -> None:
+        if self._has_keys:
+            self._done(code, message, response)
+        else:
+            self._second = code, message, response
