@@ -70,6 +70,7 @@ class Json(Printer):
             "CompactRevision": response.compact_revision,
             "Canceled": response.canceled,
             "Created": response.created,
+            "CancelReason": response.cancel_reason,
         }
         line(dump(shown))
 

@@ -31,7 +31,7 @@ def snapshot() -> None:
 def save(settings: Settings, words: tuple[str, ...]) -> None:
     """Save an image of the one endpoint's database; the file appears when it is whole."""
     if len(words) != 1:
-        raise bad_arguments("snapshot save expects one argument")
+        raise bad_arguments("snapshot save expects one argument <filename>")
     endpoints = settings.all_endpoints()
     if len(endpoints) != 1:
         shown = " ".join(endpoints)

@@ -178,10 +178,10 @@ def check(store: Store, lessor: Lessor, plan: Plan, deleted: list[tuple[bytes, b
 
 
 def check_put(store: Store, lessor: Lessor, put: rpc_pb2.PutRequest) -> None:
-    """CallFailed if the put needs a missing pair or lease. Inside a transaction the pair is checked first."""
+    """CallFailed if the put needs a missing pair or lease. The lease is checked first, as in etcd 3.7."""
+    lessor.check(put.lease)
     if (put.ignore_value or put.ignore_lease) and not store.alive(put.key):
         raise CallFailed(errors.KEY_NOT_FOUND)
-    lessor.check(put.lease)
 
 
 def check_kept(key: bytes, deleted: Iterable[tuple[bytes, bytes]]) -> None:

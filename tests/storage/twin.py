@@ -36,7 +36,7 @@ class Twin:
         response: Any
         match request:
             case rpc_pb2.PutRequest():
-                self._check_put(draft, request, txn=False)
+                self._check_put(draft, request)
                 response = self._put(draft, changes, request)
             case rpc_pb2.DeleteRangeRequest():
                 response = self._delete(draft, changes, request)
@@ -69,13 +69,10 @@ class Twin:
 
     # --- operations --------------------------------------------------------------------------------------------------
 
-    def _check_put(self, now: State, request: rpc_pb2.PutRequest, txn: bool) -> None:
-        missing = (request.ignore_value or request.ignore_lease) and request.key not in now
-        if missing and txn:
-            raise CallFailed(errors.KEY_NOT_FOUND)
+    def _check_put(self, now: State, request: rpc_pb2.PutRequest) -> None:
         if request.lease:
             raise CallFailed(errors.LEASE_NOT_FOUND)
-        if missing:
+        if (request.ignore_value or request.ignore_lease) and request.key not in now:
             raise CallFailed(errors.KEY_NOT_FOUND)
 
     def _put(self, draft: State, changes: Changes, request: rpc_pb2.PutRequest) -> rpc_pb2.PutResponse:
@@ -160,7 +157,7 @@ class Twin:
         for operation, nested in zip(operations, inner, strict=True):
             if operation.HasField("request_put"):
                 put = operation.request_put
-                self._check_put(now, put, txn=True)
+                self._check_put(now, put)
                 if (put.ignore_value or put.ignore_lease) and put.key in gone:
                     raise CallFailed(errors.KEY_NOT_FOUND)
             elif operation.HasField("request_delete_range"):
