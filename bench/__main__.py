@@ -6,7 +6,7 @@ import sys
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import newest_etcd, report
+from bench import report
 from bench.auth_cases import AUTH_CASES
 from bench.cases import CASES, Case, Context
 from bench.failover_cases import FAILOVER_CASES
@@ -15,7 +15,7 @@ from bench.list_cases import LIST_CASES
 from bench.long_cases import LONG_CASES
 from bench.maintenance_cases import MAINTENANCE_CASES
 from bench.tls_cases import TLS_CASES
-from harness import servers
+from harness import reference, servers
 
 ROOT = Path(__file__).resolve().parent.parent
 ALL = (*CASES, *LIST_CASES, *FOOTPRINT_CASES, *LONG_CASES, *AUTH_CASES, *TLS_CASES, *MAINTENANCE_CASES, *FAILOVER_CASES)
@@ -29,9 +29,7 @@ def parser() -> argparse.ArgumentParser:
     parser.add_argument("--seconds", type=float, default=5.0, help="length of one measurement")
     parser.add_argument("--megabytes", type=int, default=1024, help="data in the cases of maintenance")
     parser.add_argument("--quick", action="store_true", help="one short round: whether everything runs")
-    parser.add_argument(
-        "--baseline", help="etcd (of the tests), quorate, an etcd binary, another checkout; else the newest etcd"
-    )
+    parser.add_argument("--baseline", default="etcd", help="etcd, quorate, an etcd binary or another checkout")
     parser.add_argument("--candidate", default="quorate", help="the same")
     parser.add_argument("--directory", type=Path, default=ROOT / "build" / "bench", help="where the data goes")
     parser.add_argument("--write", type=Path, metavar="FILE", help="put the table between the markers of FILE")
@@ -62,9 +60,10 @@ def main() -> int:
     seconds, warmup = (0.5, 0.2) if options.quick else (options.seconds, 1.0)
     megabytes = 4 if options.quick else options.megabytes
     rounds = 1 if options.quick else options.rounds
+    if "etcd" in (options.baseline, options.candidate):
+        reference.build()
     try:
-        baseline_product = servers.product(options.baseline) if options.baseline else newest_etcd.product()
-        products = baseline_product, servers.product(options.candidate)
+        products = servers.product(options.baseline), servers.product(options.candidate)
     except servers.NotInstalledError as missing:
         print(missing, file=sys.stderr)
         return 1

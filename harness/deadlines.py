@@ -11,10 +11,15 @@ class MissedDeadline(AssertionError):
     """A condition did not come true in time. Never raise it for a wrong answer or for a process that has ended."""
 
 
+def check(deadline: float, what: str = "the condition did not come true in time") -> None:
+    """Raise `MissedDeadline` with `what` if this time of the monotonic clock has passed."""
+    if time.monotonic() > deadline:
+        raise MissedDeadline(what)
+
+
 def wait_until(condition: Callable[[], object], what: str, within_s: float) -> None:
     """Poll until the condition holds. Raises `MissedDeadline` with `what` if the time runs out."""
     deadline = time.monotonic() + within_s
     while not condition():
-        if time.monotonic() > deadline:
-            raise MissedDeadline(f"within {within_s:g} s: {what}")
+        check(deadline, f"within {within_s:g} s: {what}")
         time.sleep(POLL_S)

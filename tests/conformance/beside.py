@@ -1,14 +1,19 @@
 """Common parts of tests that send the same requests to etcd and Quorate."""
 
-import os
 from typing import Final
+
+from google.protobuf.message import Message
 
 from harness.rpc import Caller
 from quorate.proto import rpc_pb2 as rpc
 
-_ALONE: Final = os.environ.get("SAME_ANSWERS_SEED")
-SEEDS: Final = [int(_ALONE)] if _ALONE else list(range(int(os.environ.get("SAME_ANSWERS_SEEDS", "12"))))
+SEEDS: Final = range(12)
 TTL_SLACK_S: Final = 20  # the servers are asked one after the other
+
+
+def is_keys_only(request: Message) -> bool:
+    """Whether a request has a range of keys only. etcd 3.7 omits their leases; Quorate reports them, as 3.5 does."""
+    return "keys_only: true" in str(request)
 
 
 def revision_of(caller: Caller) -> int:

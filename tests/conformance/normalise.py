@@ -19,7 +19,9 @@ RULES: Final = (
     (r',"dbSizeInUse":<size>', ""),  # zero, and therefore left out, if nothing is free
     (r'"Version" : "[\d.]+"', '"Version" : "<version>"'),
     (r'"version":"[\d.]+"', '"version":"<version>"'),
+    (r"Server version [\d.]+", "Server version <version>"),  # of a backup: Quorate writes files that etcd 3.6 can read
     (r"(Member|cluster)  +<", r"\1 <"),  # ids are padded with spaces to 16 digits, and one in 16 is shorter
+    (r"(memberID:\S+) +(alarm:\w+) ?", r"\1 \2"),  # Go's protobuf varies these spaces from build to build
     (r"took = [\d.]+[mµn]?s", "took = <time>"),
     (r'"(took|Took)"(:| : )"?[\d.]+[mµn]?s"?', r'"\1"\2<time>'),
     (r"remaining\(\d+s\)", "remaining(<time>)"),
@@ -100,12 +102,13 @@ def _ordered(keys: str) -> str:
 
 
 def _tables(text: str) -> str:
-    """Tables without volatile cells and without padding, which depends on the widest cell."""
+    """Tables without frames, volatile cells and padding, which depends on the widest cell."""
     lines = []
     columns: list[str] = []
     for line in text.splitlines():
-        if re.fullmatch(r"[+-]+", line) and line.startswith("+-"):
+        if re.fullmatch(r"\+-[+-]+|[┌├└][─┬┼┴]+[┐┤┘]", line):
             continue
+        line = line.replace("│", "|")  # etcdctl 3.7 draws boxes
         if line.startswith("| ") and line.endswith(" |"):
             cells = [cell.strip() for cell in line[1:-1].split("|")]
             if not columns:

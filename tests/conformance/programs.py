@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from harness.deadlines import MissedDeadline
+
 ANSWER_S: Final = 40.0
 _ENDED: Final = object()
 
@@ -29,7 +31,7 @@ class Program:
         try:
             said = self.printed.get(timeout=within_s)
         except queue.Empty:
-            raise AssertionError(f"nothing printed within {within_s} s by {self.process.args!r}") from None
+            raise MissedDeadline(f"nothing printed within {within_s} s by {self.process.args!r}") from None
         assert said is not _ENDED, f"ended without an answer: {self.process.args!r}"
         return said
 

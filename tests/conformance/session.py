@@ -37,7 +37,7 @@ from pathlib import Path
 from typing import Final
 
 from bench import messages
-from harness import servers
+from harness import deadlines, servers
 from tests.conformance import normalise
 
 COMMAND_S: Final = 30.0
@@ -183,7 +183,7 @@ class Session:
         deadline = time.monotonic() + COMMAND_S
         while not condition():
             shown = {name: one.printed() for name, one in self.backgrounds.items()}
-            assert time.monotonic() < deadline, f"{step!r} did not come true: {shown} {self.last_output!r}"
+            deadlines.check(deadline, f"{step!r} did not come true: {shown} {self.last_output!r}")
             time.sleep(POLL_S)
 
     def _show(self, step: str, stdin: str, status: int, out: str, err: str) -> None:
@@ -229,8 +229,7 @@ def _steps(lines: list[str]) -> Iterator[tuple[str, str]]:
 
 
 def _environment() -> dict[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-    return kept | {"ETCDCTL_API": "3"}
+    return {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Differences between etcd 3.6's JSON gateway and that of 3.5, which recorded the transcripts.
+"""Rules of the JSON gateway since etcd 3.6 that the transcripts do not cover.
 
 3.6 uses grpc-gateway v2 and protojson: unknown fields are ignored, base64 may be URL-safe, two members of one oneof are
 rejected, and routing errors are gRPC statuses.

@@ -13,7 +13,7 @@ from typing import Final
 
 import pytest
 
-from harness import servers
+from harness import reference, servers
 from harness.cluster import product_cluster, wait_until
 from harness.etcd import generation
 from harness.servers import Cluster, Node
@@ -21,7 +21,7 @@ from quorate.client import Client, methods
 from quorate.proto import rpc_pb2 as rpc
 from tests.ctl.importing import LEASE, LEASE_TTL_S, fill, imported, pairs
 
-GENERATIONS: Final = ("3.4", "3.5", "newest", "quorate")
+GENERATIONS: Final = ("3.4", "3.5", reference.GENERATION, "quorate")
 COMMAND_S: Final = 60
 directions = pytest.mark.parametrize(("source", "target"), list(pairs_of(GENERATIONS, repeat=2)))
 

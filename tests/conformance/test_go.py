@@ -4,21 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
+from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
-from harness import servers
-from harness.clients import long
+from harness import go, servers
 from harness.cluster import quorate_cluster, wait_until
-from harness.etcd import generation
-from harness.go import built
 from harness.proxies import proxy
 from quorate.client import Client
 from tests.cluster.guarded import PASSWORD, guarded_cluster
 from tests.conformance.programs import Program, running
 
-pytestmark = long
+pytestmark = pytest.mark.clients
 ANSWER_S: Final = 300.0
 CLIENT: Final[dict[str, Any]] = {
     "lease": [20, 20, "lease/key", 0, "etcdserver: requested lease not found"],
@@ -40,15 +39,19 @@ STREAMED: Final = (
 )
 
 
-@pytest.fixture(scope="module", params=["quorate", "etcd"])
-def product(request):
-    """The newest etcd, because Kubernetes does not stream lists from old ones."""
-    return servers.quorate() if request.param == "quorate" else servers.etcd(generation("newest").server)
+@cache
+def built(module: str) -> Path:
+    """The program with the scenarios of a Go module."""
+    if not go.is_installed():
+        pytest.skip("needs Go")
+    program = go.BUILT / module / "scenarios"
+    go.build(module, ".", program)
+    return program
 
 
 @contextmanager
 def started(module: str, scenario: str, endpoints: list[str], **environment: str) -> Iterator[Program]:
-    program = str(built(module, "scenarios"))
+    program = str(built(module))
     with running([program, scenario, ",".join(endpoints)], environment) as one:
         yield one
 

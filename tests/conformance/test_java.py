@@ -11,7 +11,6 @@ import pytest
 
 from harness import servers
 from harness.authority import Authority
-from harness.clients import EVERYTHING
 from harness.cluster import product_cluster, wait_until
 from harness.rpc import calling
 from quorate.node.certificates import Purpose, Subject
@@ -20,10 +19,7 @@ from quorate.proto import rpc_pb2
 PUTS: Final = Path(__file__).parent / "java" / "Puts.java"
 COUNT: Final = 60
 
-pytestmark = pytest.mark.skipif(
-    not EVERYTHING or shutil.which("javac") is None,
-    reason="runs under `make clients`, with a JDK",
-)
+pytestmark = [pytest.mark.clients, pytest.mark.skipif(shutil.which("javac") is None, reason="needs a JDK")]
 
 
 @pytest.fixture

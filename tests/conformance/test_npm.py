@@ -7,7 +7,7 @@ from typing import Any, Final
 import pytest
 
 from harness import servers
-from harness.clients import EVERYTHING, etcdctls, long
+from harness.clients import etcdctls
 from harness.cluster import quorate_cluster
 from tests.conformance import npm
 
@@ -56,12 +56,9 @@ EXPECTED: Final[dict[str, Any]] = {
 }
 
 
-@pytest.fixture(scope="module")
-def product(product: servers.Product) -> servers.Product:
-    """Quorate, and real etcd if long tests are requested."""
-    if product.name != "quorate" and not EVERYTHING:
-        pytest.skip("takes long beside real etcd too: `make clients` runs it")
-    return product
+@pytest.fixture(scope="module", params=["quorate", pytest.param("etcd", marks=pytest.mark.clients)])
+def product(request: pytest.FixtureRequest) -> servers.Product:
+    return servers.product(request.param)
 
 
 @pytest.mark.parametrize("scenario", EXPECTED)
@@ -94,7 +91,7 @@ def test_its_candidates_share_one_queue_with_those_of_etcdctl(node: servers.Node
             first.kill()
 
 
-@long
+@pytest.mark.clients
 def test_puts_and_watches_continue_when_a_node_dies() -> None:
     with quorate_cluster(3) as cluster, npm.run("relay", cluster.endpoints) as program:
         assert "ready" == program.next()

@@ -12,7 +12,6 @@ from typing import Any, Final
 import pytest
 
 from harness import servers
-from harness.clients import long
 from harness.cluster import quorate_cluster, wait_until
 from harness.secure import secured_cluster
 from quorate.client import Client, methods
@@ -32,7 +31,7 @@ PROMOTED_AFTER_EXPIRY_S: Final = 15.0
 STARTED_WITHIN_S: Final = 90.0
 
 pytestmark = [
-    long,
+    pytest.mark.clients,
     pytest.mark.skipif(bool(patroni.missing()), reason=patroni.missing()),
     pytest.mark.timeout(400),
 ]

@@ -9,13 +9,12 @@ import pytest
 
 from harness import etcd as installed
 from harness import servers
-from harness.clients import long
 from harness.cluster import product_cluster
 
 etcd = pytest.importorskip("etcd", reason="no python-etcd found: `pip install python-etcd`")
 auth = pytest.importorskip("etcd.auth")
 
-pytestmark = long
+pytestmark = pytest.mark.clients
 WAIT_S = 20
 
 

@@ -1,7 +1,4 @@
-"""Random requests to real etcd and to Quorate: all answers and errors are the same.
-
-`SAME_ANSWERS_SEEDS=200` tries more seeds. A failure names its seed, and `SAME_ANSWERS_SEED=n` tries only that one.
-"""
+"""Random requests to real etcd and to Quorate: all answers and errors are the same."""
 
 from random import Random
 from typing import Any, Final
@@ -11,16 +8,13 @@ import pytest
 
 from harness.rpc import Caller, refusal
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire import errors
-from quorate.wire.errors import Code
 from tests.conformance.auth_requests import AuthRequests
-from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, revision_of
+from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only, revision_of
 from tests.conformance.requests import Request, Requests
 
 REQUESTS: Final = 150
 WATCHES: Final = 6
 END: Final = b"zz"  # after every other key but the last
-STRICTER: Final = ("KV/Compact", "Auth/AuthStatus", "Lease/")  # Quorate and 3.6 check permissions here, 3.5.1 does not
 FOUNDATION: Final[tuple[Request, ...]] = (
     ("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="root")),
     ("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="r1")),
@@ -30,11 +24,6 @@ FOUNDATION: Final[tuple[Request, ...]] = (
     ("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="ann", role="r1")),
     ("Auth/AuthEnable", rpc.AuthEnableRequest()),
 )
-# If several operations of a transaction are invalid, 3.5 names the first put; 3.6 and Quorate name the first operation.
-CHECKED: Final = [
-    (Code(error.code).name, error.text)
-    for error in (errors.KEY_NOT_FOUND, errors.LEASE_NOT_FOUND, errors.FUTURE_REV, errors.COMPACTED)
-]
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -48,8 +37,7 @@ def test_every_answer_equals_etcds(both: tuple[Caller, Caller], seed: int) -> No
         name, request = requests.next()
         history.append(f"{name} {request!s}".replace("\n", " "))
         theirs, ours = (answer(caller, name, request) for caller in both)
-        if not (name == "KV/Txn" and theirs in CHECKED and ours in CHECKED):
-            assert theirs == ours, "\n".join([f"seed {seed}", *history[-12:], f"etcd: {theirs}", f"quorate: {ours}"])
+        assert theirs == ours, "\n".join([f"seed {seed}", *history[-12:], f"etcd: {theirs}", f"quorate: {ours}"])
         requests.revision = revision_of(both[0])
         if name == "KV/Put" and not isinstance(ours, tuple):
             requests.put_revisions.append(requests.revision)
@@ -67,7 +55,7 @@ def test_every_answer_equals_etcds(both: tuple[Caller, Caller], seed: int) -> No
 def test_every_permission_check_equals_etcds(both: tuple[Caller, Caller], seed: int) -> None:
     rng = Random(seed)
     users = AuthRequests(rng)
-    keys = Requests(rng, revision_of(both[0]), depth_max=0)  # 3.5.1 does not check nested transactions
+    keys = Requests(rng, revision_of(both[0]))
     history = []
     try:
         for number in range(REQUESTS):
@@ -78,13 +66,9 @@ def test_every_permission_check_equals_etcds(both: tuple[Caller, Caller], seed: 
             who = rng.choice(("root", "root", "ann", "bob", ""))
             password = rng.choice(("pw", "pw", "pw", "other"))
             name, request = keys.next() if rng.random() < 0.5 else users.next()
-            if name.startswith(STRICTER):
-                continue
             history.append(f"{who} {password}: {name} {request!s}".replace("\n", " "))
             theirs, ours = (answer_to(caller, who, password, name, request) for caller in both)
-            if not (name == "KV/Txn" and theirs[1] in CHECKED and ours[1] in CHECKED):
-                said = [f"seed {seed}", *history[-30:], f"etcd: {theirs}", f"quorate: {ours}"]
-                assert theirs == ours, "\n".join(said)
+            assert theirs == ours, "\n".join([f"seed {seed}", *history[-30:], f"etcd: {theirs}", f"quorate: {ours}"])
     finally:
         for caller in both:
             disable(caller)
@@ -121,6 +105,8 @@ def answer(caller: Caller, name: str, request: Any) -> Any:
     except grpc.RpcError as error:
         return refusal(error)
     strip(response)
+    if is_keys_only(request):
+        strip_leases(response)
     if isinstance(response, rpc.LeaseTimeToLiveResponse) and response.TTL > 0:
         response.TTL = (response.TTL + TTL_SLACK_S) // 1000
         response.keys.sort()
@@ -136,6 +122,15 @@ def strip(response: Any) -> None:
         header.cluster_id = header.member_id = header.raft_term = 0
     for inner in getattr(response, "responses", ()):
         strip(getattr(inner, inner.WhichOneof("response")))
+
+
+def strip_leases(response: Any) -> None:
+    """Clear the leases of keys that came without a value, in this message and all messages inside."""
+    for kv in getattr(response, "kvs", ()):
+        if not kv.value:
+            kv.lease = 0
+    for inner in getattr(response, "responses", ()):
+        strip_leases(getattr(inner, inner.WhichOneof("response")))
 
 
 def watched(caller: Caller, creates: list[rpc.WatchCreateRequest]) -> list[list[str]]:

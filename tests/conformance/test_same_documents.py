@@ -1,7 +1,4 @@
-"""Random requests to the JSON gateways of real etcd and of Quorate: all statuses and documents are the same.
-
-Seeds are chosen as in `test_same_answers`.
-"""
+"""Random requests to the JSON gateways of real etcd and of Quorate: all statuses and documents are the same."""
 
 from random import Random
 from typing import Any, Final
@@ -11,7 +8,7 @@ import pytest
 from google.protobuf.json_format import MessageToJson
 
 from harness.rpc import Caller
-from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, revision_of
+from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only, revision_of
 from tests.conformance.requests import Requests
 
 REQUESTS: Final = 60
@@ -40,8 +37,9 @@ def test_every_document_equals_etcds(both: tuple[Caller, Caller], seed: int) -> 
             name, request = requests.next()
             body = MessageToJson(request, preserving_proto_field_name=rng.random() < 0.5)
             theirs, ours = (posted(client, f"http://{caller.endpoint}{PATHS[name]}", body) for caller in both)
-            if not (name == "KV/Txn" and theirs[0] != 200 and ours[0] != 200):  # the named fault may differ
-                assert theirs == ours, f"seed {seed}: {name} {body}"
+            if is_keys_only(request):
+                theirs, ours = ((status, without_leases(document)) for status, document in (theirs, ours))
+            assert theirs == ours, f"seed {seed}: {name} {body}"
             requests.revision = revision_of(both[0])
             if name == "KV/Put" and ours[0] == 200:
                 requests.put_revisions.append(requests.revision)
@@ -51,11 +49,24 @@ def posted(client: httpx.Client, url: str, body: str) -> tuple[int, Any]:
     """Status and document, without fields that differ between clusters or change with time."""
     answer = client.post(url, content=body)
     document = stripped(answer.json())
+    if answer.status_code != 200:
+        document.pop("error", None)  # Quorate repeats the message here, for clients of etcd 3.5
     if "TTL" in document:
         document["TTL"] = (int(document["TTL"]) + TTL_SLACK_S) // 1000
     for name in ("keys", "leases"):
         document.get(name, []).sort(key=str)
     return answer.status_code, document
+
+
+def without_leases(document: Any) -> Any:
+    """Remove the leases of keys that came without a value, at all levels."""
+    match document:
+        case dict():
+            kept = (name for name in document if name != "lease" or "value" in document)
+            return {name: without_leases(document[name]) for name in kept}
+        case list():
+            return [without_leases(each) for each in document]
+    return document
 
 
 def stripped(document: Any) -> Any:

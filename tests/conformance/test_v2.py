@@ -1,7 +1,4 @@
-"""The same requests of etcd's v2 API put to etcd 3.4 and to Quorate: statuses, headers and bodies are the same.
-
-`V2_SEEDS=200` takes more random walks; a failure names its seed, and `V2_SEED=n` tries that one alone.
-"""
+"""The same requests of etcd's v2 API put to etcd 3.4 and to Quorate: statuses, headers and bodies are the same."""
 
 import os
 import subprocess
@@ -15,7 +12,7 @@ from urllib.request import urlopen
 import pytest
 
 from harness import etcd, servers
-from harness.clients import etcdctls, long
+from harness.clients import etcdctls
 from harness.cluster import product_cluster, wait_until
 from harness.v2 import Asker
 from tests.conformance import v2_scenarios as scenarios
@@ -23,8 +20,7 @@ from tests.conformance.v2_commands import COMMANDS
 from tests.conformance.v2_walk import walk
 
 STEPS: Final = 150
-_ALONE: Final = os.environ.get("V2_SEED")
-SEEDS: Final = [int(_ALONE)] if _ALONE else list(range(int(os.environ.get("V2_SEEDS", "4"))))
+SEEDS: Final = range(4)
 
 
 @pytest.fixture(scope="module")
@@ -79,7 +75,7 @@ def test_other_pages(both: tuple[Asker, Asker], name: str) -> None:
     compare(both, scenarios.AROUND[name])
 
 
-@long
+@pytest.mark.clients
 def test_etcdctl(both: tuple[Asker, Asker]) -> None:
     if "3.4" not in etcdctls():
         pytest.skip("needs Debian's etcd-client 3.4")

@@ -14,7 +14,6 @@ import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
 from bench.cases import preload
-from harness.clients import long
 from harness.cluster import quorate_cluster
 from harness.ports import free_ports
 
@@ -129,7 +128,7 @@ def guarded() -> Iterator[str]:
         yield base
 
 
-@pytest.fixture(scope="package", params=[plain, pytest.param(guarded, marks=long)])
+@pytest.fixture(scope="package", params=[plain, pytest.param(guarded, marks=pytest.mark.clients)])
 def base(request: pytest.FixtureRequest) -> Iterator[str]:
     with request.param() as base:
         fill(base)

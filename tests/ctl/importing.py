@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -14,6 +13,7 @@ from typing import Final
 
 from harness import servers
 from harness.cluster import wait_until
+from harness.etcd import generations
 from quorate.client import Client, methods
 from quorate.client.txn import Txn, put
 from quorate.proto import rpc_pb2 as rpc
@@ -29,14 +29,7 @@ PUTS_PER_TXN: Final = 100
 
 def etcds() -> list[servers.Product]:
     """Every etcd installed on this machine, one of each version."""
-    found: dict[str, servers.Product] = {}
-    for path in (None, shutil.which("etcd"), "/usr/bin/etcd"):
-        try:
-            product = servers.etcd(path)
-        except servers.NotInstalledError:
-            continue
-        found.setdefault(product.version, product)
-    return list(found.values())
+    return [servers.etcd(each.server) for each in generations().values()]
 
 
 def fill(client: Client, keys: int = 300) -> None:

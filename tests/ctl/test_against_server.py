@@ -14,6 +14,7 @@ from click.testing import CliRunner
 
 from harness import servers
 from harness.cluster import product_cluster
+from harness.etcd import generation
 from harness.ports import free_port
 from harness.servers import Cluster
 from quorate.client import AsyncClient, Client
@@ -210,10 +211,7 @@ def test_a_range_read_in_pieces_is_complete(node: Cluster) -> None:
 
 
 def test_a_server_without_range_streams_gets_a_plain_range() -> None:
-    try:
-        older = servers.etcd()
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
+    older = servers.etcd(generation("3.5").server)
     with product_cluster(older) as cluster:
         assert ctl(cluster, "put", "a", "b").returncode == 0
         found = ctl(cluster, "get", "a", "--stream")

@@ -1,6 +1,5 @@
 """The fast path of `put` and `get`: the same effects and errors as with the client library, also at a real etcd."""
 
-import shutil
 import socket
 import subprocess
 import sys
@@ -23,8 +22,6 @@ PUT = "/etcdserverpb.KV/Put"
 
 @pytest.fixture(scope="module", params=["quorate", "etcd"])
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    if request.param == "etcd" and shutil.which("etcd") is None and not hasattr(servers, "etcd"):
-        pytest.skip("there is no etcd on this machine")
     with product_cluster(getattr(servers, request.param)()) as started:
         yield started
 
