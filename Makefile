@@ -1,5 +1,5 @@
 # One target for each task of a developer or a new user; `make` alone lists them.
-# The virtual environment is created once, and updated when pyproject.toml changes.
+# The virtual environment is created once, and updated when pyproject.toml or constraints.txt changes.
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
   $$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$p && break; done)
@@ -8,11 +8,15 @@ BIN := $(VENV)/bin
 INSTALLED := $(VENV)/.installed
 DEVELOPED := $(VENV)/.developed
 LINK := build/typing/quorate
-TESTS ?= tests
+# Folders, files or ids of tests; all if empty.
+TESTS ?=
 # Number of parallel tests. Most of them wait for processes rather than for the processor.
 JOBS ?= 3
-# Ends a test that also hangs in its clean-up, after its own time limit.
-PYTEST = $(BIN)/python -m pytest -o faulthandler_timeout=400 -o faulthandler_exit_on_timeout=true
+# REPEAT=late runs a test or a seed of chaos once more if it only missed a deadline.
+REPEAT ?=
+REPEATING := $(if $(REPEAT),--repeat-$(REPEAT))
+SUITE = $(BIN)/python -m harness.suite $(REPEATING) --dist loadscope --max-worker-restart 0
+NOT_NIGHTLY := not thorough and not clients and not containers
 BENCH ?=
 # For chaos: the seed of the first run (random if empty), seconds of faults per run, number of runs, 1, 3 or 5 nodes,
 # and further options, such as MORE="--upgrade-from 506c74f".
@@ -21,9 +25,11 @@ SECONDS ?= 45
 RUNS ?= 3
 NODES ?= 0
 MORE ?=
+# AUDIT=--allow-unchecked is for a package index without advisories.
+AUDIT ?=
 # Duration of fuzzing.
 MINUTES ?= 10
-CHAOS = GRPC_ENABLE_FORK_SUPPORT=0 $(BIN)/python -m harness.chaos $(if $(SEED),--seed $(SEED)) --nodes $(NODES) $(MORE)
+CHAOS = GRPC_ENABLE_FORK_SUPPORT=0 $(BIN)/python -m harness.chaos $(if $(SEED),--seed $(SEED)) --nodes $(NODES) $(REPEATING) $(MORE)
 
 # A node is five Python processes: without compiled modules each of them compiles the whole source anew.
 unexport PYTHONDONTWRITEBYTECODE
@@ -37,7 +43,7 @@ $(shell rm -rf $(VENV))
 endif
 endif
 
-.PHONY: help run cluster down test test-long retest clients chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
+.PHONY: help run cluster down test test-all test-long retest clients containers etcd constraints chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -51,18 +57,26 @@ cluster: $(INSTALLED) ## start three nodes on this machine: client ports 2379, 2
 down: $(INSTALLED) ## stop the nodes of run or cluster
 	@$(BIN)/python deploy/local.py down
 
-test: $(DEVELOPED) ## run the tests; TESTS=tests/node runs only these
-	$(PYTEST) -n $(JOBS) --dist loadscope -m "not thorough" $(TESTS)
+test: $(DEVELOPED) ## run the quick tests; TESTS=tests/cluster runs these instead, quick or slow
+	$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY)$(if $(TESTS),, and not slow)" $(TESTS)
 
-test-long: $(DEVELOPED) ## the slow variants that test leaves out
-	$(PYTEST) -n $(JOBS) --dist loadscope -m thorough $(TESTS)
+test-all: etcd test ## run the quick tests, then the slow ones: real clusters, clients, the comparison with etcd
+	$(if $(TESTS),,$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY) and slow")
 
-retest: $(DEVELOPED) ## repeat the failed tests, one at a time
-	@$(PYTEST) --last-failed --last-failed-no-failures none $(TESTS) || \
-	  { status=$$?; test $$status -eq 5 && echo "nothing has failed" || exit $$status; }
+test-long: etcd ## run the long variants that test-all leaves out
+	$(SUITE) -n $(JOBS) -m thorough $(TESTS)
 
-clients: $(DEVELOPED) ## long tests with third-party clients, also under failures; Patroni needs root
-	QUORATE_CLIENTS=1 $(BIN)/python -m pytest -rs $(foreach name,certificates etcd3gw generations go java npm patroni pypi python_etcd templates transcripts v2,tests/conformance/test_$(name).py) tests/console
+retest: $(DEVELOPED) ## run the tests that failed last time, one at a time; fails if none is recorded
+	$(SUITE) --last-failed --last-failed-no-failures none $(TESTS)
+
+clients: etcd ## run the long tests with third-party clients, also under failures; Patroni needs root
+	$(SUITE) -o faulthandler_timeout=0 -m clients $(TESTS)
+
+containers: $(DEVELOPED) ## build the image and test the compose files; needs a Docker engine
+	$(SUITE) -o faulthandler_timeout=0 -m containers $(TESTS)
+
+etcd: $(DEVELOPED) ## build the etcd that the tests compare with, once; needs Go
+	@$(BIN)/python -m harness.reference
 
 chaos: $(DEVELOPED) ## run real clusters under many faults at once and check the clients' histories; SEED=, SECONDS=, RUNS=, NODES=
 	$(CHAOS) --seconds $(SECONDS) --runs $(RUNS)
@@ -88,7 +102,7 @@ fuzz: $(DEVELOPED) ## random and mutated bytes for all readers of foreign input;
 bench: $(DEVELOPED) ## measure against real etcd, side by side; BENCH=--quick for a short round
 	$(BIN)/python -m bench $(BENCH)
 
-check: lint types imports proto-check audit test ## lint, types, imports, generated code, audit and tests
+check: lint types imports proto-check audit test ## lint, types, imports, generated code, audit and the quick tests
 
 lint: $(DEVELOPED) ## check style and formatting without changes
 	$(BIN)/ruff check .
@@ -100,8 +114,8 @@ types: $(DEVELOPED) ## check static types
 imports: $(DEVELOPED) ## check which part imports which
 	PYTHONPATH=build/typing $(BIN)/lint-imports
 
-audit: $(DEVELOPED) ## compare installed packages with published vulnerabilities
-	.ci/audit $(BIN)
+audit: $(DEVELOPED) ## compare installed packages with published vulnerabilities; fails if it gets no advisories
+	$(BIN)/python .ci/audit $(AUDIT)
 
 format: $(DEVELOPED) ## format the code and apply automatic fixes
 	$(BIN)/ruff check --fix .
@@ -119,6 +133,12 @@ vendor: ## download the console's libraries at their pinned versions; needs npm
 scripts-rewrite: $(DEVELOPED) ## update the expected output of the Raft transcripts; explain the difference
 	REWRITE=1 $(BIN)/python -m pytest tests/consensus/raft
 
+constraints: ## pin the newest allowed versions of all dependencies in constraints.txt; run .ci/run afterwards
+	$(PYTHON) -m venv --clear build/newest
+	build/newest/bin/python -m pip install --quiet --disable-pip-version-check --editable '.[dev]'
+	{ echo '# The tested versions of all dependencies. `make constraints` writes this file.'; \
+	  build/newest/bin/python -m pip freeze --exclude-editable --exclude setuptools; } > constraints.txt
+
 dev: $(DEVELOPED) ## install all tools for development
 
 clean: ## remove the environment and all build results; data directories stay
@@ -129,13 +149,13 @@ $(VENV)/bin/python:
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed"; exit 1; }
 	@$(PYTHON) -m venv $(VENV) || { echo "on Debian: apt-get install python3-venv"; rm -rf $(VENV); exit 1; }
 
-$(INSTALLED): pyproject.toml | $(VENV)/bin/python
+$(INSTALLED): pyproject.toml constraints.txt | $(VENV)/bin/python
 	@echo "installing Quorate into $(VENV); this takes half a minute, the first time only"
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable .
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --constraint constraints.txt --editable .
 	@echo "$(CURDIR)" > $@
 
 $(DEVELOPED): pyproject.toml $(INSTALLED) | $(LINK)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev]'
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --constraint constraints.txt --editable '.[dev]'
 	@touch $@
 
 $(LINK):

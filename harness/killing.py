@@ -19,6 +19,8 @@ from typing import Final, NamedTuple
 
 import pytest
 
+from harness.suite.skips import PRIVILEGES
+
 # Calls that change files or directories. A kill at a call that only reads would test nothing new.
 CALLS: Final = (
     *("write", "pwrite64", "fsync", "fdatasync", "ftruncate", "truncate", "fallocate", "sendfile", "copy_file_range"),
@@ -40,7 +42,7 @@ def reason_not_to() -> str:
     if shutil.which("strace") is None:
         return "strace is not installed"
     tried = subprocess.run(["strace", "-f", "-o", os.devnull, "true"], capture_output=True, check=False)
-    return "" if tried.returncode == 0 else "strace may not trace here"
+    return "" if tried.returncode == 0 else f"{PRIVILEGES}strace may not trace here"
 
 
 needs_strace = pytest.mark.skipif(bool(reason_not_to()), reason=reason_not_to())

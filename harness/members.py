@@ -8,6 +8,7 @@ import grpc
 
 from harness import servers
 from harness.cluster import wait_until
+from harness.deadlines import MissedDeadline
 from harness.rpc import calling, refusal
 from harness.servers import Cluster, Node
 from quorate.proto import rpc_pb2 as rpc
@@ -39,8 +40,8 @@ def attempted(node: Node, method: str, request: object, is_done: Callable[[dict[
 
     try:
         wait_until(done, method, WITHIN_S)
-    except AssertionError as error:
-        raise AssertionError(f"{error}: {last}") from error
+    except MissedDeadline as error:
+        raise MissedDeadline(f"{error}: {last}") from error
 
 
 def add(by: Node, peer_url: str, *, learner: bool) -> None:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from harness import servers
+from harness.deadlines import MissedDeadline
 from harness.ports import free_port
 
 STARTS_WITHIN_S = 30.0
@@ -36,13 +37,13 @@ class Proxy:
         self.queue.put("")
 
     def wait_line(self, *wanted: str) -> str:
-        """The next log line that contains one of these texts. Raises AssertionError with the log if none comes."""
+        """The next log line that contains one of these texts. Raises MissedDeadline with the log if none comes."""
         deadline = time.monotonic() + STARTS_WITHIN_S
         while True:
             try:
                 line = self.queue.get(timeout=max(deadline - time.monotonic(), 0.01))
             except queue.Empty:
-                raise AssertionError(f"none of {wanted} in {''.join(self.lines)}") from None
+                raise MissedDeadline(f"none of {wanted} in {''.join(self.lines)}") from None
             assert line, f"ended: {''.join(self.lines)}"
             if any(text in line for text in wanted):
                 return line

@@ -10,7 +10,7 @@ from typing import Final
 
 import grpc
 
-from harness import servers
+from harness import deadlines, servers
 from harness.authority import Authority
 from harness.cluster import product_cluster
 from harness.rpc import calling
@@ -65,7 +65,7 @@ class Secured:
                 self.put(node, b"ready", b"1", 5.0)
                 return
             except grpc.RpcError:
-                assert time.monotonic() < deadline, node.log_tail()
+                deadlines.check(deadline, node.log_tail())
                 assert node.process is None or node.process.poll() is None, node.log_tail()
                 time.sleep(POLL_S)
 

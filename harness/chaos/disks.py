@@ -16,6 +16,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from harness.suite.skips import PRIVILEGES
+
 IMAGE_BYTES: Final = 256 << 20  # a sparse file: only used blocks need space
 # The journal commits only on request, so that a power cut loses more.
 OPTIONS: Final = "loop,commit=600,noatime"
@@ -72,7 +74,7 @@ def _run(*command: str) -> None:
 def why_no_disks() -> str:
     """Reason why file systems cannot be mounted here; empty if they can."""
     if os.geteuid() != 0:
-        return "mounting a disk takes root"
+        return f"{PRIVILEGES}mounting a disk takes root"
     if shutil.which("mkfs.ext4") is None:
         return "mkfs.ext4 is not installed"
     with tempfile.TemporaryDirectory() as directory:
@@ -80,6 +82,6 @@ def why_no_disks() -> str:
         try:
             disk.create()
         except (OSError, subprocess.SubprocessError) as error:
-            return f"a disk cannot be mounted: {error}"
+            return f"{PRIVILEGES}a disk cannot be mounted: {error}"
         disk.unmount()
     return ""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sized
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness.deadlines import MissedDeadline
 from quorate.consensus.frames import PeerMessage
 from quorate.consensus.membership import Membership
 from quorate.wire.messages import (
@@ -263,7 +264,8 @@ async def until(condition: Callable[[], object], deadline_s: float = DEADLINE_S)
     loop = asyncio.get_running_loop()
     end = loop.time() + deadline_s
     while not condition():
-        assert loop.time() < end, "the condition did not come true in time"
+        if loop.time() > end:
+            raise MissedDeadline("the condition did not come true in time")
         await asyncio.sleep(0.001)
 
 

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from harness import seeds
 from quorate.api.v3rpc.kv import is_serializable
 from quorate.proto.rpc_pb2 import (
     Compare,
@@ -171,7 +172,7 @@ def test_common_ranges_and_puts_are_recognised_without_decoding(key_bytes: int, 
 
 def test_only_a_valid_request_of_one_key_counts_as_plain() -> None:
     """Requests of every shape, truncated and with changed octets, compared with protobuf's parser."""
-    chance = random.Random(1)
+    chance = random.Random(seeds.fixed(1))
     plain = 0
     for _ in range(20_000):
         body = bytearray(_any_request(chance).SerializeToString())

@@ -8,6 +8,7 @@ from typing import Any, cast
 
 import pytest
 
+from harness import seeds
 from quorate.api.http.rest import past
 from quorate.api.http.rest.past import Folders
 from quorate.proto import explore_pb2 as explore
@@ -37,7 +38,7 @@ def test_the_last_child_within_the_limit_is_counted_completely() -> None:
 
 @pytest.mark.parametrize("delimiter", [b"/", b"//", b""])
 def test_each_key_is_counted_once(delimiter: bytes) -> None:
-    random = Random(18)
+    random = Random(seeds.fixed(18))
     for _ in range(200):
         keys = sorted({bytes(random.choices(b"ab/", k=random.randint(1, 7))) for _ in range(20)})
         children = folded(b"", keys, delimiter=delimiter)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import os
-import random
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
+from harness import seeds
 from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.faults import FAULTS
 from harness.chaos.plan import draw
@@ -23,7 +23,7 @@ KINDS_MIN = 20
 @pytest.mark.timeout(TOGETHER_S)
 @pytest.mark.thorough
 def test_a_run_of_chaos_has_no_findings() -> None:
-    seed = random.randrange(1 << 30)
+    seed = seeds.drawn()
     print(f"seed {seed}: again with make chaos SEED={seed} SECONDS={SECONDS:g} NODES=3 RUNS=1")
     record = asyncio.run(run(seed, SECONDS, 3))
     print(record.figures())

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import servers
+from harness import deadlines, servers
 from harness.cluster import kill_service, paused, product_cluster, quorate_cluster, restart_service, wait_until
 from harness.servers import Cluster
 from quorate.client import Client, ConnectError, EtcdError, LateError, LeaseExpiredError, OutcomeUnknownError
@@ -109,7 +109,7 @@ def test_a_frozen_member_is_detected_within_seconds(three: Cluster, client: Clie
                 ):
                     begun = time.monotonic()
                     call()
-                    assert time.monotonic() - begun < NOTICED_S
+                    deadlines.check(begun + NOTICED_S, "the client took too long")
             written = time.monotonic()
             client.put("frozen", "1")
             reading.join(20)
@@ -130,7 +130,7 @@ def test_an_endpoint_that_was_cut_off_is_detected_and_used_again(three: Cluster)
                         begun = time.monotonic()
                         client.put("cut", str(number))
                         assert client.value("cut") == str(number).encode()
-                        assert time.monotonic() - begun < 2 * NOTICED_S
+                        deadlines.check(begun + 2 * NOTICED_S, "the client took too long")
                     wanted = str(number).encode()
                     view.wait_until(lambda view: view[""] == wanted, 15)  # noqa: B023 - called at once
 
@@ -157,7 +157,7 @@ def test_a_lease_without_renewals_is_lost_before_the_server_ends_it(product: ser
     ):
         begun = time.monotonic()
         lease.wait_lost()
-        assert time.monotonic() - begun <= 2.5
+        deadlines.check(begun + 2.5, "the client took too long")
         with pytest.raises(LeaseExpiredError):
             lease.check()
 
@@ -196,7 +196,7 @@ def test_a_time_limit_applies_to_locks_watches_and_single_calls(three: Cluster, 
         assert client.get_prefix("taken/", count_only=True).count == 1
     with client.watch("nothing", timeout_s=0.3) as watch, pytest.raises(TimeoutError):
         next(iter(watch))
-    assert time.monotonic() - begun < 5
+    deadlines.check(begun + 5, "the client took too long")
 
 
 def test_a_client_works_in_parent_and_child_after_a_fork(client: Client) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from harness import servers
+from harness import seeds, servers
 from harness.cluster import SERVICES, quorate_cluster, service_pids, wait_until
 from harness.rpc import Caller, calling, refusal
 from harness.servers import Node
@@ -34,7 +34,7 @@ GROWTH_BYTES_MAX = (
     DEAF + 3
 ) * ANSWER_BYTES + 100 * MIB  # of the api process: one answer for each client that does not read, and one in parts
 ANSWER_S = 60.0  # not a guarantee: 200 MiB are in transit meanwhile, and other tests may share the machine
-SEED = 20_25
+SEED = seeds.fixed(2025)
 DATA = 0  # the frame type of messages
 FRAME_HEAD_BYTES = 9
 

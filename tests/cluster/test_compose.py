@@ -20,6 +20,8 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 BUILD_S_MAX = 600
 START_S_MAX = 180
 
+pytestmark = pytest.mark.containers
+
 
 def engine_answers() -> bool:
     if shutil.which("docker") is None:

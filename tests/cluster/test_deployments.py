@@ -37,6 +37,7 @@ def test_a_deployment_has_the_documented_output(shell: Shell, page: str, heading
     shell.play(document.blocks(page, heading))
 
 
+@pytest.mark.containers
 @pytest.mark.timeout(900)
 def test_a_container_accepts_a_configuration_file(tmp_path: Path) -> None:
     if not engine_answers():

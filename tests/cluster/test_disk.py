@@ -21,6 +21,7 @@ from harness import servers
 from harness.cluster import product_cluster, quorate_cluster, wait_until
 from harness.rpc import calling, refusal
 from harness.servers import Cluster, Node
+from harness.suite.skips import PRIVILEGES
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
 from tests.cluster.writing import CALL_S_MAX, Writer, get, put, writing
@@ -51,7 +52,7 @@ def small_disk(at: Path, size_mib: int = DISK_MIB) -> Iterator[None]:
     at.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "tmpfs", str(at)]
     if os.geteuid() != 0 or subprocess.run(mount, capture_output=True, check=False).returncode:
-        pytest.skip("mounting a small file system takes root")
+        pytest.skip(f"{PRIVILEGES}mounting a small file system takes root")
     try:
         yield
     finally:

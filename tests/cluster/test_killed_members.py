@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import pytest
 
-from harness import members, servers
+from harness import members, seeds, servers
 from harness.checking.traffic import Traffic, traffic
 from harness.cluster import product_cluster, quorate_cluster, wait_until
 from harness.killing import Place, killing, needs_strace
@@ -73,8 +73,7 @@ def newcomer(cluster: Cluster) -> Node:
 @pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("learner", [True, False], ids=["learner", "voter"])
 def test_a_member_is_added_although_another_is_killed(cluster: Cluster, learner: bool, whom: str) -> None:
-    seed = random.randrange(1000)
-    print("seed", seed)
+    seed = seeds.drawn()
     with traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before")
         node = newcomer(cluster)
@@ -94,8 +93,7 @@ def test_a_member_is_added_although_another_is_killed(cluster: Cluster, learner:
 
 @pytest.mark.parametrize("whom", ["leader", "newcomer"])
 def test_a_learner_is_promoted_although_a_member_is_killed(cluster: Cluster, whom: str) -> None:
-    seed = random.randrange(1000)
-    print("seed", seed)
+    seed = seeds.drawn()
     with traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before")
         node = newcomer(cluster)
@@ -114,8 +112,7 @@ def test_a_learner_is_promoted_although_a_member_is_killed(cluster: Cluster, who
 @pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
 @pytest.mark.parametrize("removed", ["the killed", "another"])
 def test_a_member_is_removed_although_another_is_killed(cluster: Cluster, removed: str, whom: str) -> None:
-    seed = random.randrange(1000)
-    print("seed", seed)
+    seed = seeds.drawn()
     members.grow(cluster, cluster.nodes[0], f"newcomer{next(NUMBERS)}")
     with traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before")
@@ -155,7 +152,7 @@ def test_a_follower_killed_at_any_point_of_a_transfer_gets_its_image() -> None:
     with product_cluster(product, 3, "--snapshot-catchup-entries", "20") as cluster:
         follower = next(node for node in cluster.nodes if node is not cluster.leader())
         others = [node for node in cluster.nodes if node is not follower]
-        for place in random.Random(4).sample(INSTALLING, 2):
+        for place in random.Random(seeds.fixed(4)).sample(INSTALLING, 2):
             follower.kill()
             write_much(others[0], IMAGE_WRITES)
             killed_at(follower, place)

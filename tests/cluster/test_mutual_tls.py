@@ -18,8 +18,9 @@ import httpx
 import pytest
 
 from harness.authority import DAY, Authority
-from harness.clients import etcdctls
+from harness.clients import RECORDED_WITH
 from harness.cluster import restart_service, wait_until
+from harness.etcd import generation
 from harness.rpc import calling, refusal
 from harness.secure import LOCAL, Secured, issue, secured_cluster
 from harness.servers import Node
@@ -71,10 +72,10 @@ def say(port: int, words: bytes, context: ssl.SSLContext | None = None) -> bytes
     return heard
 
 
-@pytest.mark.parametrize("version", sorted(etcdctls()))
+@pytest.mark.parametrize("version", RECORDED_WITH)
 def test_etcdctl_works_through_every_member(secured: Secured, version: str) -> None:
     def etcdctl(*words: str) -> str:
-        command = [etcdctls()[version], *secured.etcdctl_flags, *words]
+        command = [generation(version).ctl, *secured.etcdctl_flags, *words]
         done = subprocess.run(
             command, capture_output=True, text=True, env={"ETCDCTL_API": "3"}, timeout=60, check=False
         )
@@ -95,12 +96,13 @@ def test_grpcio_and_httpx_and_curl_work(secured: Secured) -> None:
         answer = client.post(f"https://{three.endpoint}/v3/kv/range", json={"key": "aw=="})
         assert answer.json()["kvs"][0]["value"] == "dg=="
     curl = shutil.which("curl")
-    if curl is not None:
-        files = ["--cacert", str(secured.authority.ca_file), "--cert", secured.cert, "--key", secured.key]
-        shown = subprocess.run(
-            [curl, "--silent", *files, f"https://{one.endpoint}/health"], capture_output=True, timeout=60, check=True
-        )
-        assert json.loads(shown.stdout)["health"] == "true"
+    if curl is None:
+        pytest.skip("curl is not installed")
+    files = ["--cacert", str(secured.authority.ca_file), "--cert", secured.cert, "--key", secured.key]
+    shown = subprocess.run(
+        [curl, "--silent", *files, f"https://{one.endpoint}/health"], capture_output=True, timeout=60, check=True
+    )
+    assert json.loads(shown.stdout)["health"] == "true"
 
 
 def test_the_peer_port_lists_members_only_with_a_certificate(secured: Secured) -> None:

@@ -54,8 +54,9 @@ def test_a_plain_cluster_gets_tls_member_by_member_without_loss(tmp_path: Path) 
             assert_nothing_lost(node, writer)
             assert peer_schemes(node) == ["https"] * 3
         curl = shutil.which("curl")
-        if curl is not None:
-            assert members_by_curl(curl, authority, cluster.nodes[0]).count(b"https://") == 3
+        if curl is None:
+            pytest.skip("curl is not installed")
+        assert members_by_curl(curl, authority, cluster.nodes[0]).count(b"https://") == 3
 
 
 def peer_schemes(node: Node) -> list[str]:

@@ -22,6 +22,7 @@ from harness import processes, servers
 from harness.cluster import SERVICES, restart_service, wait_until
 from harness.rpc import refusal
 from harness.servers import Node
+from harness.suite.skips import PRIVILEGES
 from quorate.proto import rpc_pb2
 from tests.cluster.guarded import NOBODY, Guarded, Refused, Way, guarded_cluster
 
@@ -168,7 +169,7 @@ for path in sys.argv[1:]:
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("setpriv"), reason="only root can act as another user")
+@pytest.mark.skipif(os.geteuid() != 0, reason=f"{PRIVILEGES}only root can act as another user")
 def test_another_user_of_the_machine_can_open_no_socket_or_file(guarded: Guarded) -> None:
     node = guarded.cluster.nodes[0]
     sockets = [str(place) for place in places(node) if stat.S_ISSOCK(os.lstat(place).st_mode)]

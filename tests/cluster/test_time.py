@@ -13,6 +13,7 @@ from harness import servers
 from harness.cluster import paused, product_cluster, quorate_cluster, wait_until
 from harness.rpc import calling
 from harness.servers import Node
+from harness.suite.skips import PRIVILEGES
 from harness.time import FAKED_WALL_CLOCK, FAKETIME_LIBRARY, time_namespaces
 from quorate.proto import rpc_pb2
 from tests.cluster.writing import get
@@ -55,7 +56,7 @@ def test_a_jump_of_the_wall_clock_does_not_change_the_end_of_leases(tmp_path: Pa
         assert left(node, lease) == -1
 
 
-@pytest.mark.skipif(not time_namespaces(), reason="time namespaces take root and a kernel that has them")
+@pytest.mark.skipif(not time_namespaces(), reason=f"{PRIVILEGES}time namespaces take root and a kernel that has them")
 def test_another_monotonic_clock_after_a_boot_ends_no_lease() -> None:
     with quorate_cluster() as cluster:
         node = cluster.nodes[0]

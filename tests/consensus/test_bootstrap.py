@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from harness.suite.skips import PRIVILEGES
 from quorate.consensus import bootstrap
 from quorate.consensus.bootstrap import Start
 from quorate.consensus.joining import ANSWER_S, FIRST_ANSWER_S, PATIENCE_S, FetchMembers, Known, Patience
@@ -177,7 +178,7 @@ def test_a_new_member_does_not_start_on_a_full_disk(tmp_path: Path, monkeypatch:
     assert f"cannot write to data directory {tmp_path}/data/member/wal: No space left on device" == refusal(tmp_path)
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root may write everywhere")
+@pytest.mark.skipif(os.geteuid() == 0, reason=f"{PRIVILEGES}root may write everywhere")
 def test_a_directory_that_cannot_be_written_is_refused(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir(mode=0o500)
     assert "Permission denied" in refusal(tmp_path)

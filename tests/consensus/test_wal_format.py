@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness import seeds
 from quorate.consensus import wal_format
 from quorate.consensus.raft.messages import Entry, HardState
 from quorate.consensus.wal_format import (
@@ -164,7 +165,7 @@ def test_a_search_finds_matches_across_its_pieces(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Does not use `mmap.find`, which may read beyond the mapping before Python 3.11.4 (CPython gh-105235)."""
-    dice = Random(7)
+    dice = Random(seeds.fixed(7))
     data = bytes(dice.choice(b"ab") for _ in range(2000))
     for size in (3, 7, 64, 4096):
         monkeypatch.setattr(wal_format, "PIECE_BYTES", size)

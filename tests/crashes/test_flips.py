@@ -20,6 +20,7 @@ from typing import Any
 
 import pytest
 
+from harness import seeds
 from quorate.consensus import bootstrap
 from quorate.consensus.healing import Help
 from quorate.consensus.joining import Known
@@ -40,7 +41,7 @@ from tests.crashes.test_log import scratch
 from tests.storage.member import Member
 
 FLIPS = int(os.environ.get("QUORATE_FLIPS", "600"))
-SEED = int(os.environ.get("QUORATE_SEED", "1"))
+SEED = seeds.fixed(1)
 SEGMENT_BYTES = 72 * 1024  # slightly more than the space reserved for the hard state
 FRESH_ID = 99
 

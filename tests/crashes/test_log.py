@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from harness import seeds
 from quorate.consensus import bootstrap, segments, wal
 from quorate.consensus.membership import Member, Membership, Meta
 from quorate.consensus.meta import MetaFiles
@@ -26,7 +27,7 @@ from quorate.node.config import Config
 from tests.crashes.disk import ERRORS, MODES, Disk, lay_out, recording
 
 IMAGES = int(os.environ.get("QUORATE_CRASH_IMAGES", "3000"))
-SEED = int(os.environ.get("QUORATE_SEED", "1"))
+SEED = seeds.fixed(1)
 SEGMENT_BYTES = 16 * 1024
 STEPS = 40
 MEMORY = Path("/dev/shm")

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from harness import servers
+from harness import seeds, servers
 from harness.rpc import calling
 from quorate.consensus import bootstrap
 from quorate.consensus.joining import Known
@@ -277,7 +277,7 @@ def test_the_history_of_a_real_etcd_has_the_same_hash_before_and_after(tmp_path:
         product = servers.etcd()
     except servers.NotInstalledError as missing:
         pytest.skip(str(missing))
-    dice = random.Random(4)
+    dice = random.Random(seeds.fixed(4))
     with servers.running(product, 1) as cluster, calling(cluster.endpoints[0]) as etcd:
         etcd.unary("Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=77, TTL=5000))
         for number in range(200):

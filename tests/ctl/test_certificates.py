@@ -212,8 +212,9 @@ def test_the_key_identifier_of_the_ca_is_copied(tmp_path: Path) -> None:
     assert run("issue", tmp_path, "m", "--profile", "peer", "--hosts", "m").exit_code == 0
     assert run("check", "--ca", tmp_path / "ca.pem", tmp_path / "m.pem").exit_code == 0
     assert certificates.authority_key(certificates.load((tmp_path / "m.pem").read_bytes())) == b"truncated sha-256..."
-    if shutil.which("openssl"):
-        subprocess.run(["openssl", "verify", "-CAfile", tmp_path / "ca.pem", tmp_path / "m.pem"], check=True)
+    if shutil.which("openssl") is None:
+        pytest.skip("openssl is not installed")
+    subprocess.run(["openssl", "verify", "-CAfile", tmp_path / "ca.pem", tmp_path / "m.pem"], check=True)
 
 
 def test_every_list_of_a_crl_file_counts_despite_other_text(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import servers
+from harness import seeds, servers
 from harness.authority import Authority
 from harness.cluster import SERVICES, product_cluster, restart_service, wait_until
 from harness.ports import free_port
@@ -167,8 +167,7 @@ def killed_after(steps: int, source: str, cluster: Cluster, client: Client, dire
 
 
 def test_an_import_killed_repeatedly_loses_and_repeats_nothing(source: Cluster, tmp_path: Path) -> None:
-    seed = random.randrange(1000)
-    print("seed", seed)
+    seed = seeds.drawn()
     dice = random.Random(seed)
     with empty_cluster() as cluster, Client(source.endpoints) as etcd, Client(cluster.endpoints) as client:
         fill(etcd)

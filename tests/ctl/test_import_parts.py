@@ -9,7 +9,7 @@ from typing import cast
 
 import pytest
 
-from harness import servers
+from harness import seeds, servers
 from harness.cluster import product_cluster
 from harness.servers import Cluster
 from quorate.client import AsyncClient, OutcomeUnknownError, methods
@@ -55,7 +55,7 @@ def test_only_a_valid_mark_of_an_import_is_accepted() -> None:
 class Losing(AsyncClient):
     """Randomly loses transactions, or the answers to them."""
 
-    dice = random.Random(7)
+    dice = random.Random(seeds.fixed(7))
 
     async def call(self, method: Method[Q, A], request: Q, timeout_s: float | None = None) -> A:
         if method.path == methods.TXN.path and self.dice.random() < 0.3:

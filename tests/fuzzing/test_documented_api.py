@@ -8,6 +8,7 @@ import schemathesis
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from schemathesis.specs.openapi import checks
 
+from harness import seeds
 from harness.fuzzing import node
 
 CHECKS: Final = [
@@ -16,7 +17,7 @@ CHECKS: Final = [
     checks.response_schema_conformance,
 ]
 EXAMPLES = int(os.environ.get("QUORATE_API_EXAMPLES", "1"))  # calls of each operation
-SEED = int(os.environ.get("QUORATE_SEED", "6"))
+SEED = seeds.fixed(6)
 LEFT_OUT: Final = (  # streams of JSON values, which the checks read as one value, and calls that wait for other clients
     "/v3/maintenance/snapshot",
     "/v3/watch",

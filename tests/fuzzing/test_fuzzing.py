@@ -8,12 +8,13 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness import seeds
 from harness.fuzzing import targets
 from harness.fuzzing.mutation import mutated
 from harness.fuzzing.targets import Target
 
 SECONDS = 1.0
-SEED = 6
+SEED = seeds.fixed(6)
 INPUTS_MAX = 2_000
 
 

@@ -7,11 +7,12 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness import seeds
 from harness.fuzzing import node, targets
 from harness.fuzzing.mutation import mutated
 
 SECONDS = 1.0
-SEED = 6
+SEED = seeds.fixed(6)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -24,6 +24,7 @@ from typing import Any
 
 import pytest
 
+from harness import deadlines
 from harness.cluster import wait_until
 from quorate.node import preparation, run_directory
 from quorate.node.config import Config
@@ -232,7 +233,7 @@ def test_services_die_with_the_node(start: Start) -> None:
     node.process.wait(SECONDS_MAX)
     deadline = time.monotonic() + SECONDS_MAX
     while not all(map(is_gone, pids)):
-        assert time.monotonic() < deadline
+        deadlines.check(deadline)
 
 
 def test_second_node_on_the_same_data_is_refused(start: Start) -> None:
@@ -437,7 +438,7 @@ def test_an_unread_log_blocks_neither_the_services_nor_the_stop(start: Start, tm
     os.close(writer)
     deadline = time.monotonic() + SECONDS_MAX
     while not (tmp_path / "data" / "storage.talked").exists():
-        assert time.monotonic() < deadline
+        deadlines.check(deadline)
         time.sleep(0.02)
     node.process.terminate()
     assert node.process.wait(SECONDS_MAX) == -signal.SIGTERM

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+from harness import seeds
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proxy.feeds import Feed, Watcher
@@ -88,7 +89,7 @@ def test_a_cancelled_feed_tells_all_watchers() -> None:
 
 
 def test_merged_watchers_get_the_same_events_as_single_ones() -> None:
-    rng = random.Random(1)
+    rng = random.Random(seeds.fixed(1))
     for _ in range(200):
         feed, revision = begun(1, kept_bytes_max=rng.choice([0, 100, 1000])), 0
         readers: list[tuple[int, Reader]] = []

@@ -1,12 +1,11 @@
 """Whole simulated clusters detect planted bugs, each with its known seed. A normal run tries the quick ones.
 
-`QUORATE_BUGS=all` tries all of them. `python -m harness.simulation.bugs` searches for new seeds.
+`make test-long` tries the others. `python -m harness.simulation.bugs` searches for new seeds.
 """
 
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Iterator
 
 import pytest
@@ -14,7 +13,7 @@ import pytest
 from harness.simulation.bugs import BUGS, Bug, notices, plan_of
 from harness.simulation.whole.run import run
 
-CHOSEN = [bug for bug in BUGS if bug.is_quick or os.environ.get("QUORATE_BUGS") == "all"]
+CHOSEN = [pytest.param(bug, marks=() if bug.is_quick else pytest.mark.thorough) for bug in BUGS]
 NEIGHBOURS = 2  # a change of the services may move a bug to the next seed
 
 

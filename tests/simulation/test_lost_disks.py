@@ -2,27 +2,17 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from harness.simulation.lost_disks import ForgettingCluster, run_seed
 
-SEEDS = (
-    [int(os.environ["QUORATE_SEED"])]
-    if "QUORATE_SEED" in os.environ
-    else range(int(os.environ.get("QUORATE_SEEDS", "40")))
-)
+SEEDS = range(40)
 BUG_SEEDS_MAX = 500
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_lost_disk_loses_no_committed_entry(seed: int) -> None:
-    try:
-        run_seed(seed)
-    except AssertionError as error:
-        error.add_note(f"replay with: QUORATE_SEED={seed} pytest tests/simulation/test_lost_disks.py")
-        raise
+    run_seed(seed)
 
 
 def test_these_runs_include_lost_disks() -> None:

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 
 import pytest
@@ -13,11 +12,7 @@ import pytest
 from harness.simulation.raft_cluster import FAULT_KINDS, TICK, Faults, SimCluster
 from quorate.consensus.raft.messages import RaftConfig
 
-SEEDS = (
-    [int(os.environ["QUORATE_SEED"])]
-    if "QUORATE_SEED" in os.environ
-    else range(int(os.environ.get("QUORATE_SEEDS", "100")))
-)
+SEEDS = range(100)
 
 
 def run_seed(seed: int, kinds: tuple[str, ...] = ()) -> SimCluster:
@@ -57,11 +52,7 @@ def run_seed(seed: int, kinds: tuple[str, ...] = ()) -> SimCluster:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_cluster_stays_safe_and_recovers(seed: int) -> None:
-    try:
-        run_seed(seed)
-    except AssertionError as error:
-        error.add_note(f"replay with: QUORATE_SEED={seed} pytest tests/simulation/test_raft_cluster.py")
-        raise
+    run_seed(seed)
 
 
 def test_same_seed_gives_the_same_run() -> None:

@@ -1,6 +1,6 @@
 """The process that sends a backup: complete and consistent during writes, and ended when its client is gone."""
 
-import os
+import random
 import socket
 import threading
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ from quorate.storage import backup
 from quorate.wire.backups import DIGEST_BYTES, SIZE
 from tests.storage.member import Member
 
-VALUE = os.urandom(50_000)
+VALUE = random.Random(0).randbytes(50_000)
 KEYS = 200
 
 

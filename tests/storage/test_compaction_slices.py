@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from harness import seeds
 from quorate.storage import compaction
 from quorate.storage.compaction import SLICE_RECORDS, STEP_RECORDS
 from quorate.wire import system
@@ -25,7 +26,7 @@ def member(tmp_path: Path) -> Iterator[Member]:
     keys = [b"k%05d" % number for number in range(KEYS)]
     for key in keys:
         made.put(key, b"1")
-    random.Random(5).shuffle(keys)
+    random.Random(seeds.fixed(5)).shuffle(keys)
     for key in keys:
         made.put(key, b"2")
     made.state.commit()

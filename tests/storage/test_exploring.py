@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from harness import seeds
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.proto import explore_pb2 as explore
 from quorate.storage import past_tree
@@ -85,7 +86,7 @@ def test_a_tree_shows_deleted_keys_until_compaction(member: Member) -> None:
 
 
 def test_a_tree_agrees_with_counting(member: Member) -> None:
-    seed = 18
+    seed = seeds.fixed(18)
     random = Random(seed)
     keys = {
         b"/".join(random.choice((b"a", b"b", b"\xff", b"")) for _ in range(random.randint(1, 4))) for _ in range(99)
@@ -203,7 +204,7 @@ def test_history_is_newest_first_with_deletions(member: Member) -> None:
 
 
 def test_differences_equal_those_of_two_readings(member: Member) -> None:
-    seed = 7
+    seed = seeds.fixed(7)
     random = Random(seed)
     states = {member.state.store.revision: {}}
     state: dict[bytes, bytes] = {}

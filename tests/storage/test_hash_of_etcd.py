@@ -15,6 +15,8 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
+from harness import deadlines, reference, seeds
+from harness.etcd import generation
 from harness.ports import free_port
 from quorate.proto import rpc_pb2
 from quorate.wire.messages import Op
@@ -30,7 +32,7 @@ class Etcd:
         client, peer = free_port(), free_port()
         self._process = subprocess.Popen(
             [
-                "etcd",
+                generation(reference.GENERATION).server,
                 f"--data-dir={directory}",
                 f"--listen-client-urls=http://127.0.0.1:{client}",
                 f"--advertise-client-urls=http://127.0.0.1:{client}",
@@ -49,7 +51,7 @@ class Etcd:
                 self.call(f"{KV}Range", rpc_pb2.RangeRequest(key=b"a"))
                 return
             except grpc.RpcError:
-                assert time.monotonic() < deadline, "etcd did not start"
+                deadlines.check(deadline, "etcd did not start")
                 time.sleep(0.05)
 
     def call(self, method: str, request: Message) -> None:
@@ -73,8 +75,6 @@ class Etcd:
 
 @pytest.fixture
 def etcd() -> Iterator[Etcd]:
-    if shutil.which("etcd") is None:
-        pytest.skip("etcd is not installed")
     directory = Path(tempfile.mkdtemp())
     made = Etcd(directory)
     try:
@@ -86,8 +86,7 @@ def etcd() -> Iterator[Etcd]:
 
 
 def test_the_hash_of_a_history_is_the_one_etcd_computes(etcd: Etcd, tmp_path: Path) -> None:
-    seed = random.SystemRandom().randrange(10**6)
-    print(f"seed {seed}")
+    seed = seeds.drawn()
     dice = random.Random(seed)
     member = Member(tmp_path / "db")
     ops = {Op.PUT: "Put", Op.DELETE_RANGE: "DeleteRange", Op.TXN: "Txn"}

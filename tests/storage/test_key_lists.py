@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from harness import seeds
 from quorate.proto import rpc_pb2
 from quorate.storage import ranges, scans
 from quorate.storage.reads import Deferred
@@ -25,7 +26,7 @@ def member(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.M
     monkeypatch.setattr(ranges, "INLINE_KEYS_MAX", request.param)
     monkeypatch.setattr(scans, "SLICE_KEYS", 7)
     made = Member(tmp_path / "db")
-    dice = random.Random(3)
+    dice = random.Random(seeds.fixed(3))
     made.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=LEASE, TTL=600))
     for number in range(60):
         key = b"k%03d" % number + b"x" * dice.choice([0, 0, 130])

@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 
+from harness import seeds
 from quorate.storage import database, mvcc, schema
 from quorate.storage.records import MOD_TAG, varint
 from tests.storage.member import Member
@@ -20,7 +21,7 @@ def member(tmp_path):
 def test_versions_are_right_however_few_facts_are_remembered(member, monkeypatch, facts_max):
     monkeypatch.setattr(mvcc, "FACTS_MAX", facts_max)
     print(f"seed {facts_max}")
-    dice = random.Random(facts_max)
+    dice = random.Random(seeds.fixed(facts_max))
     expected = {}
     for number in range(1, 600):
         key = b"k%d" % dice.randrange(20)

@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from harness import deadlines, seeds
 from quorate.node import config as configuration
 from quorate.node.config import Config
 from quorate.proto import rpc_pb2
@@ -102,7 +103,7 @@ class Process:
     def until(self, condition: Callable[[], Any], seconds: float = 60.0) -> None:
         deadline = time.monotonic() + seconds
         while not condition():
-            assert time.monotonic() < deadline, "waited too long"
+            deadlines.check(deadline)
             self.turn()
             self.consensus.endpoint.wait(1)
 
@@ -146,8 +147,7 @@ def random_requests(dice: random.Random, revision: int) -> list[Any]:
 
 
 def test_a_repeatedly_killed_storage_reaches_the_same_state(process: Process) -> None:
-    seed = random.SystemRandom().randrange(10**6)
-    print(f"seed {seed}")
+    seed = seeds.drawn()
     dice = random.Random(seed)
     twin = Twin()
     for round_ in range(5):

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness import deadlines
 from quorate.storage.readers import Readers
 from quorate.storage.scans import Task
 
@@ -56,7 +57,7 @@ def turn(readers: Readers, count: int, delivered: list[bytes]) -> None:
     """Run the loop's part until this number of results was delivered."""
     deadline = time.monotonic() + 10
     while len(delivered) < count:
-        assert time.monotonic() < deadline
+        deadlines.check(deadline)
         readers.collect()
         while readers.wants_turn:
             readers.advance(lambda: True)

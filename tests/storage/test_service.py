@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from harness import deadlines
 from quorate.node import logs
 from quorate.proto import rpc_pb2
 from quorate.storage import background, corruption, mvcc, ranges, scrub, service
@@ -132,7 +133,7 @@ class Ring:
     def until(self, condition: Callable[[], Any], seconds: float = 10.0) -> None:
         deadline = time.monotonic() + seconds
         while not condition():
-            assert time.monotonic() < deadline, "waited too long"
+            deadlines.check(deadline)
             for each in self.neighbours:
                 each.turn()
             self.service.turn(1)

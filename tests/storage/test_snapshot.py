@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from harness import deadlines
 from quorate.proto import rpc_pb2
 from quorate.storage import schema, snapshot
 from quorate.storage.schema import DamagedDatabase
@@ -150,7 +151,7 @@ def test_a_checkpoint_does_not_wait_for_a_copy_of_the_file(member: Member) -> No
         database.start_checkpoint()  # the checkpoint was due just before the copy began
         deadline = time.monotonic() + 5
         while database.checkpoint_is_running:
-            assert time.monotonic() < deadline
+            deadlines.check(deadline)
         assert not database.finish_checkpoint()
         assert durable_index == database.durable_index
         assert not database.checkpoint_is_due

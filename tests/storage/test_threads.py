@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from harness import seeds
 from harness.failing_sqlite import CHECKPOINT, LOCKED, UNLOCKED, Failure, failing
 from quorate.storage import schema
 from quorate.storage.database import Database
@@ -104,8 +105,7 @@ def lived(path: Path, witness: Witness) -> dict[bytes, bytes]:
 
 
 def test_nothing_is_written_to_the_wal_during_a_checkpoint_of_any_thread(tmp_path: Path) -> None:
-    seed = random.randrange(1 << 30)
-    print(f"seed {seed}")
+    seed = seeds.drawn()
     witness = Witness(seed)
     with failing(witness.step, locks=True):
         expected = lived(tmp_path / "db", witness)

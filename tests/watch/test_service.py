@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from harness import deadlines
 from quorate.api.calls.watches import Census, Interest, Response, Watches
 from quorate.node import logs
 from quorate.proto import rpc_pb2
@@ -99,7 +100,7 @@ class Neighbours:
     def until(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + DEADLINE_SECONDS
         while not condition():
-            assert time.monotonic() < deadline, "it never came true"
+            deadlines.check(deadline)
             self.api.flush()
             self.storage.flush()
             self.service.turn(1)

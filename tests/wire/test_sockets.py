@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import zmq
 
+from harness import deadlines
 from quorate.wire import express
 from quorate.wire.messages import Kind, Part
 from quorate.wire.sockets import _FRAME, _MAGIC, Address, Channel, Endpoint, Message, express_path, socket_path
@@ -57,7 +58,7 @@ def until(condition: object, *sides: Side) -> None:
     assert callable(condition)
     deadline = time.monotonic() + 10
     while not condition():
-        assert time.monotonic() < deadline, "the condition did not come true in time"
+        deadlines.check(deadline)
         for side in sides:
             side.endpoint.wait(1)
             side.turn()
@@ -119,7 +120,7 @@ def test_an_unknown_neighbour_is_accepted_by_the_rule_of_the_process(tmp_path: P
     try:
         deadline = time.monotonic() + 10
         while not (opened and storage.dropped_frames):
-            assert time.monotonic() < deadline
+            deadlines.check(deadline)
             storage.wait(1)
             storage.receive()
             worker.turn()

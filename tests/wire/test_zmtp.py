@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from harness import seeds
 from quorate.wire import zmtp
 from quorate.wire.zmtp import MESSAGE, PULL, PUSH, Connection, ProtocolError, pack_header
 
@@ -24,7 +25,7 @@ def test_both_ends_are_ready_after_the_greetings() -> None:
 
 
 def test_messages_are_the_same_in_whatever_pieces_they_arrive() -> None:
-    rng = random.Random(5)
+    rng = random.Random(seeds.fixed(5))
     messages = [rng.randbytes(rng.choice((0, 1, 255, 256, 70_000))) for _ in range(50)]
     data = Connection(PUSH, PULL).opening + b"".join(map(framed, messages))
     for piece_max in (1, 7, 300, 1 << 17):
