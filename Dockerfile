@@ -2,13 +2,13 @@ FROM python:3.15-slim
 
 # The dependencies have their own layer, because they change less often than the code.
 WORKDIR /src
-COPY pyproject.toml ./
+COPY pyproject.toml constraints.txt ./
 RUN python -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
         print(*project["dependencies"], *project["optional-dependencies"]["tracing"], sep="\n")' > requirements.txt \
-    && pip install --no-cache-dir --disable-pip-version-check --requirement requirements.txt
+    && pip install --no-cache-dir --disable-pip-version-check --constraint constraints.txt --requirement requirements.txt
 COPY README.md LICENSE supervisord.conf ./
 COPY services services
-RUN pip install --no-cache-dir --disable-pip-version-check . \
+RUN pip install --no-cache-dir --disable-pip-version-check --no-deps . \
     && groupadd --system --gid 2379 quorate \
     && useradd --system --uid 2379 --gid quorate --home-dir /var/lib/quorate --no-create-home quorate \
     && install --directory --mode 0700 --owner quorate --group quorate /var/lib/quorate \

@@ -1,0 +1,61 @@
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  long:
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: clients
+            run: make clients REPEAT=late
+            packages: default-jdk-headless patroni postgresql python3-etcd python3-idna
+          - name: long tests
+            run: make test-long REPEAT=late
+          - name: other seeds
+            run: QUORATE_SEED="$GITHUB_RUN_NUMBER" make test-all REPEAT=late
+          - name: simulation
+            run: make sim SEEDS=2000
+          - name: chaos
+            run: make chaos RUNS=20 SECONDS=120 REPEAT=late
+          - name: crashes
+            run: make crash-images bit-flips SEED="$GITHUB_RUN_NUMBER"
+          - name: fuzzing
+            run: make fuzz MINUTES=60
+          - name: advisories
+            run: make audit
+    container:
+      image: python:3.11-bookworm
+      options: --privileged --init --volume /dev:/dev # tests mount disks and trace processes
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # tests run earlier releases
+      - uses: ./.github/actions/tools
+      - run: .ci/prepare ${{ matrix.packages }}
+      - run: ${{ matrix.run }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.name }}
+          path: |
+            /tmp/quorate-chaos-*/*.log
+            /tmp/quorate-chaos-*/*.txt
+            harness/fuzzing/corpus
+
+  containers:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - run: make containers REPEAT=late
