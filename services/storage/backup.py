@@ -6,6 +6,7 @@ the file, the file, and the file's SHA-256. If the stream ends earlier, the back
 
 The process reads no faster than the client. Meanwhile SQLite cannot restart its WAL from the beginning. When the WAL
 has grown by `WAL_BYTES_MAX`, the process copies the rest of the backup into an unnamed file and sends it from there.
+It gives up if the disk has no room for that, or if the client reads nothing for `STALL_S_MAX`.
 """
 
 from __future__ import annotations
@@ -14,11 +15,13 @@ import os
 import socket
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from functools import partial
+from itertools import chain
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final
 
 from quorate.node import logs
+from quorate.node.room import is_full
 from quorate.proto import rpc_pb2
 from quorate.storage import schema
 from quorate.storage.etcd_file import etcd_file
@@ -33,10 +36,13 @@ DAMAGED: Final = 3  # exit status: the content of the database is not what was w
 NICENESS: Final = 5  # a third of a core beside one busy process; a nicer backup would hardly finish
 WAL_BYTES_MAX: Final = 512 * 1024 * 1024
 WAL_VARIABLE: Final = "QUORATE_BACKUP_WAL_BYTES"  # overrides the limit in tests
+CHECK_S: Final = 0.1  # between two checks of the WAL while the client reads nothing
+STALL_S_MAX: Final = 600.0  # then the process ends, which frees its transaction or its file
+FILE_PIECE_BYTES: Final = 256 * 1024
 
 
 class NoBackup(Exception):
-    """The backup could not start; the text gives the reason."""
+    """The backup could not start or continue; the text gives the reason."""
 
 
 def begin(database: Path, target: str, members: bytes, note_damage: Callable[[str], None]) -> None:
@@ -85,47 +91,59 @@ def main(database: Path, target: str, members: rpc_pb2.MemberListResponse) -> No
         sys.stdout.buffer.write(BEGUN)
         sys.stdout.close()
         file = etcd_file(connection, members)
-        stream.sendall(SIZE.pack(file.size_bytes))
         digest = sha256()
-        wal = Path(f"{database}-wal")
 
-        def pages_read() -> Iterator[bytes]:
+        def pieces() -> Iterator[bytes]:
+            yield SIZE.pack(file.size_bytes)
             for piece in file.pages():
                 digest.update(piece)
                 yield piece
             connection.close()
+            yield digest.digest()
 
-        pages = pages_read()
-        wal_bytes_max = _size(wal) + int(os.environ.get(WAL_VARIABLE, WAL_BYTES_MAX))
-        for piece in pages:
-            stream.sendall(piece)
-            if _size(wal) > wal_bytes_max:
-                _send_from_file(stream, pages, database.parent)
-        stream.sendall(digest.digest())
+        wal = schema.wal_of(database)
+        growth_bytes = int(os.environ.get(WAL_VARIABLE, WAL_BYTES_MAX))
+        wal_bytes_max = min(_size(wal), growth_bytes) + growth_bytes  # backups in a row must not add up
+        rest = _send_while(stream, pieces(), lambda: _size(wal) <= wal_bytes_max)
+        if rest is not None:
+            _send_from_file(stream, rest, database.parent, file.size_bytes + growth_bytes)
 
 
-def _send_from_file(stream: socket.socket, pieces: Iterator[bytes], directory: Path) -> None:
-    """Read ahead into a file as far as the disk has room, then send everything in order."""
+def _send_while(stream: socket.socket, pieces: Iterator[bytes], may_wait: Callable[[], bool]) -> Iterator[bytes] | None:
+    """Send pieces as long as `may_wait` holds, which is checked also while the client reads nothing.
+
+    Returns what is left; None if everything was sent. TimeoutError if the client reads nothing for `STALL_S_MAX`.
+    """
+    stream.settimeout(CHECK_S)
+    for piece in pieces:
+        unsent, stalled_s = memoryview(piece), 0.0
+        while unsent:
+            try:
+                unsent, stalled_s = unsent[stream.send(unsent) :], 0.0
+            except TimeoutError:
+                stalled_s += CHECK_S
+                if stalled_s >= STALL_S_MAX:
+                    raise
+            if not may_wait():
+                return chain((bytes(unsent),), pieces)
+    return None
+
+
+def _send_from_file(stream: socket.socket, pieces: Iterator[bytes], directory: Path, free_bytes_min: int) -> None:
+    """Read ahead into a file, then send that. NoBackup if the disk has less room: the member needs it more."""
+    from shutil import disk_usage
     from tempfile import TemporaryFile
 
-    with TemporaryFile(dir=directory, buffering=0) as file:
-        left = b""
-        for piece in pieces:
-            left = _written(file, piece)
-            if left:
-                break
-        file.seek(0)
-        stream.sendfile(file)
-        stream.sendall(left)
-
-
-def _written(file: IO[bytes], piece: bytes) -> bytes:
-    """Write as much of the piece as the disk has room for. Returns the rest."""
-    view = memoryview(piece)
-    with suppress(OSError):
-        while view:
-            view = view[file.write(view) :]
-    return bytes(view)
+    no_room = NoBackup("the client reads slowly, and the disk has no room to keep the rest of the backup")
+    if disk_usage(directory).free < free_bytes_min:
+        raise no_room
+    try:
+        with TemporaryFile(dir=directory) as file:
+            file.writelines(pieces)
+            file.seek(0)
+            _send_while(stream, iter(partial(file.read, FILE_PIECE_BYTES), b""), lambda: True)
+    except OSError as error:
+        raise no_room if is_full(error) else error from None
 
 
 def _size(path: Path) -> int:
@@ -140,6 +158,10 @@ if __name__ == "__main__":
         main(Path(sys.argv[1]), sys.argv[2], rpc_pb2.MemberListResponse.FromString(bytes.fromhex(sys.argv[3])))
     except (BrokenPipeError, ConnectionError):
         os._exit(0)  # the client closed the connection
+    except TimeoutError:
+        sys.exit(f"the client read nothing for {STALL_S_MAX:g} seconds")
+    except NoBackup as reason:
+        sys.exit(str(reason))
     except schema.DamagedDatabase as damage:
         print(damage, file=sys.stderr)
         sys.exit(DAMAGED)

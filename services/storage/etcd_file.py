@@ -23,12 +23,24 @@ from quorate.wire.messages import MAIN_SHIFT, SUBS_MAX
 REVISION: Final = Struct(">QcQ")
 NUMBER: Final = Struct(">Q")
 _TOMBSTONE: Final = b"t"
+_VARINT_BYTES_MAX: Final = 5  # of the length of any blob: SQLite's limit is 2 GiB
+
+
+def _varint_bytes(size: str, *, is_framed: bool = False) -> str:
+    """SQL for the number of bytes of a field's length. `size` is that of its content, or with `is_framed` that of the
+    whole field.
+    """
+    cases = (
+        f"WHEN {size} < {(1 << 7 * count) + is_framed * (1 + count)} THEN {count}"
+        for count in range(1, _VARINT_BYTES_MAX)
+    )
+    return f"CASE {' '.join(cases)} ELSE {_VARINT_BYTES_MAX} END"
+
+
 # The position of the KeyValue in a blob, counted from 1, depends on the blob's size: see `records.frame_bytes`.
-_START: Final = (
-    "CASE WHEN length(kv) <= 129 THEN 3 WHEN length(kv) <= 16386 THEN 4 WHEN length(kv) <= 2097155 THEN 5 ELSE 6 END"
-)
+_START: Final = f"2 + {_varint_bytes('length(kv)', is_framed=True)}"
 # For a tombstone etcd stores only the key: the first field of the KeyValue, after a tag and a length.
-_KEY_FIELD: Final = "length(key) + CASE WHEN length(key) < 128 THEN 2 WHEN length(key) < 16384 THEN 3 ELSE 4 END"
+_KEY_FIELD: Final = f"length(key) + 1 + {_varint_bytes('length(key)')}"
 _SIZES: Final = f"""
 SELECT {REVISION.size} + (id & 1), CASE id & 1 WHEN 0 THEN length(kv) - ({_START}) + 1 ELSE {_KEY_FIELD} END
 FROM history ORDER BY id

@@ -77,7 +77,9 @@ def frame_bytes(blob_bytes: int) -> int:
         return 2
     if blob_bytes <= 0x4002:
         return 3
-    return 4 if blob_bytes <= 0x200003 else 5
+    if blob_bytes <= 0x200003:
+        return 4
+    return 5 if blob_bytes <= 0x10000004 else 6
 
 
 def key_value_of(blob: bytes) -> bytes:
