@@ -89,6 +89,7 @@ def ca(directory: Path, cn: str, days: int, csr: Path | None, key: str) -> None:
 @click.option("--profile", type=click.Choice(LEAVES, case_sensitive=False), help="What the certificate is for.")
 @click.option("--hosts", default="", help="Host names and addresses, separated by commas.")
 @click.option("--cn", default="", help="Common name; default NAME.")
+@click.option("--no-cn", is_flag=True, help="No common name, so that it names no user: for grpc-proxy.")
 @click.option("--days", default=DAYS, show_default=True)
 @click.option("--csr", type=click.Path(path_type=Path, exists=True), help="cfssl request (JSON).")
 @click.option("--config", type=click.Path(path_type=Path, exists=True), help="cfssl signing configuration (JSON).")
@@ -100,6 +101,7 @@ def issue(
     profile: str | None,
     hosts: str,
     cn: str,
+    no_cn: bool,
     days: int,
     csr: Path | None,
     config: Path | None,
@@ -109,11 +111,15 @@ def issue(
     """A certificate signed by the CA in DIRECTORY: NAME.pem and NAME-key.pem."""
     if profile is None and config is None:
         raise click.UsageError("say what the certificate is for: --profile server, peer or client")
+    if cn and no_cn:
+        raise click.UsageError("--cn and --no-cn contradict each other: give one of them")
     if config is None and _is_given("config_profile"):
         raise click.UsageError("--config-profile needs --config, the file that has the profile")
     subject, valid = _subject(cn or name, _hosts(hosts, "--hosts"), key), timedelta(days=days)
     if csr:
         subject = _with_given(_read(lambda: cfssl.read_request(csr)).subject, subject)
+    if no_cn:
+        subject = replace(subject, common_name="", names=subject.names or (("O", name),))  # RFC 5280 needs a subject
     purpose = Purpose(profile) if profile else Purpose.PEER
     if config:
         signing = _read(lambda: cfssl.read_profile(config, config_profile))

@@ -78,7 +78,7 @@ DIALLING: Final = every(
     words("--endpoints", "127.0.0.1:2379", "Client addresses of the members."),
     duration("--endpoints-auto-sync-interval", "0s", "Interval for updating the members' addresses; 0: never."),
     DISCOVERY,
-    text("--cert", "", "Certificate shown to the members."),
+    text("--cert", "", "Certificate shown to the members; without a common name."),
     text("--key", "", "Key of that certificate."),
     text("--cacert", "", "CA of the members' certificates."),
     switch("--insecure-skip-tls-verify", "Do not verify the members' certificates."),

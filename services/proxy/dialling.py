@@ -1,12 +1,18 @@
 """grpcio channels to the members: options, trusted certificates, and round-robin over the endpoints."""
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 import grpc
+from cryptography.x509.oid import NameOID
 
 from quorate.client.endpoints import ChannelOptions, Endpoint
+from quorate.client.errors import NoEndpointsError
 from quorate.client.tls import TlsFiles
+from quorate.node import certificates, logs
+
+log = logs.named("upstream")
 
 KEEPALIVE_MIN_S: Final = 10.0
 # The start of gRPC's text for a call that never left this machine.
@@ -16,6 +22,26 @@ NOT_CONNECTED: Final = (
     "DNS resolution failed",
     "errors resolving",
 )
+
+
+def check_nameless(tls: TlsFiles | None) -> None:
+    """ValueError if the proxy's certificate has a common name, or is none. OSError if it cannot be read.
+
+    A member takes that name for the user of each call without a token, so all clients would get its permissions.
+    """
+    if tls is None or not tls.cert:
+        return
+    try:
+        subject = certificates.load(Path(tls.cert).read_bytes()).subject
+    except ValueError:
+        raise ValueError(f"open {tls.cert}: no certificate in pem") from None
+    for name in subject.get_attributes_for_oid(NameOID.COMMON_NAME):
+        if name.value:
+            raise ValueError(
+                f"cert has non empty Common Name ({name.value!s}): {tls.cert}; clients without a token would act as "
+                "this user, so issue --cert without a name: `quorateutl cert issue DIRECTORY proxy --profile client "
+                "--no-cn`"
+            )
 
 
 class Channels:
@@ -43,6 +69,11 @@ class Channels:
         if not secure:
             return grpc.aio.insecure_channel(endpoint.target, options)
         tls = self._tls or TlsFiles()
+        try:
+            check_nameless(tls)  # the file is read now, and may have been replaced since the start
+        except ValueError as error:
+            log.error(str(error))
+            raise NoEndpointsError from None
         credentials, named = tls.trusting(endpoint.target) if tls.skip_verify else (tls.credentials(), tls.options())
         return grpc.aio.secure_channel(endpoint.target, credentials, [*options, *named])
 

@@ -25,6 +25,7 @@ from quorate.client.tls import TlsFiles as DialFiles
 from quorate.node import certificates, flags, init_system, lifecycle, logs, tls, tls_contexts
 from quorate.node.tls import TlsFiles
 from quorate.proxy import endpoints
+from quorate.proxy.dialling import check_nameless
 from quorate.proxy.exchange import Exchange
 from quorate.proxy.forwarding import Forwarding
 from quorate.proxy.front import Front
@@ -76,6 +77,9 @@ class GrpcProxy:
 
 async def serve(proxy: GrpcProxy) -> None:
     """Forward calls until asked to stop; BadEndpoint, ValueError or OSError if the proxy cannot start."""
+    check_nameless(proxy.dial_tls)
+    if proxy.dial_tls is not None and proxy.dial_tls.skip_verify:
+        log.warn("--insecure-skip-tls-verify was given: the members' certificates are not verified")
     stop = lifecycle.stop_event()
     tallies = Tallies()
     loop = asyncio.get_running_loop()

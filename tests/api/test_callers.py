@@ -238,6 +238,17 @@ def test_a_certificate_names_a_caller_without_a_token() -> None:
     run(scenario)
 
 
+def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
+    async def scenario() -> None:
+        async with worker() as door:
+            await guarded(door)
+            context = Context({"grpcgateway-accept": "*/*"}, common_name="root")
+            assert await identify(door.calls.callers, context) == (0, "")
+            assert context.identity == b""
+
+    run(scenario)
+
+
 @pytest.mark.parametrize("name", ["token", "authorization"])
 @pytest.mark.parametrize("token", ["", "nonsense", "ended.3", "x" * 20_000, "\udcff"])
 @pytest.mark.parametrize("signed", [False, True], ids=["simple tokens", "JWT"])

@@ -251,9 +251,10 @@ def test_certificates_on_both_sides(tmp_path: Path) -> None:
         cert, key, _ = clients.files("proxy-server", Subject("proxy", ("127.0.0.1",)), Purpose.SERVER)
         shown = clients.files("alice", Subject("alice"), Purpose.CLIENT)
         revoked = clients.files("mallory", Subject("mallory"), Purpose.CLIENT)
+        nameless = secured.authority.files("proxy", Subject("", names=(("O", "proxy"),)), Purpose.CLIENT)
         words = [
             *("--endpoints", f"https://{secured.cluster.endpoints[0]}"),
-            *("--cacert", str(secured.authority.ca_file), "--cert", secured.cert, "--key", secured.key),
+            *("--cacert", str(secured.authority.ca_file), "--cert", nameless[0], "--key", nameless[1]),
             *("--cert-file", cert, "--key-file", key, "--trusted-ca-file", str(clients.ca_file)),
             *("--client-crl-file", clients.revoke(tmp_path / "crl.pem", revoked[2])),
         ]

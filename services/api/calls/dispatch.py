@@ -47,6 +47,8 @@ class Context:
 
     def __init__(self, metadata: Metadata, common_name: str = "") -> None:
         self.metadata = metadata
+        if "grpcgateway-accept" in metadata:  # the certificate is that of a JSON gateway, not of its client, as in etcd
+            common_name = ""
         self.common_name = common_name  # of the verified client certificate, where --client-cert-auth is on
         self.wants_leader = metadata.get("hasleader") == "true"
         version = metadata.get("client-api-version", "")

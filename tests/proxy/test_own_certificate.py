@@ -1,0 +1,74 @@
+"""The proxy's certificate names no user, because all clients without a token would act as that user."""
+
+import asyncio
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from harness.authority import Authority
+from harness.ports import free_port
+from harness.proxies import command
+from quorate.client.endpoints import ChannelOptions, parse_all
+from quorate.client.errors import NoEndpointsError
+from quorate.client.tls import TlsFiles
+from quorate.ctl import quorateutl
+from quorate.node.certificates import Purpose, Subject
+from quorate.proxy.dialling import Channels, check_nameless
+
+NAMELESS = Subject("", names=(("O", "proxy"),))
+LAYOUTS = {
+    "plain": lambda cert, _key, _ca: cert.encode(),
+    "after its key": lambda cert, key, _ca: (key + cert).encode(),
+    "before its authority": lambda cert, _key, ca: (cert + ca).encode(),
+    "UTF-16": lambda cert, _key, _ca: cert.encode("utf-16"),
+    "CRLF and a mark": lambda cert, _key, _ca: cert.replace("\n", "\r\n").encode("utf-8-sig"),
+}
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.parametrize("subject", [Subject("root"), Subject(" ", names=(("O", "proxy"),)), NAMELESS])
+def test_a_common_name_is_found_in_every_layout_of_the_file(tmp_path: Path, subject: Subject, layout: str) -> None:
+    authority = Authority(tmp_path, "cluster")
+    cert, key, _ = authority.files("proxy", subject, Purpose.CLIENT)
+    Path(cert).write_bytes(LAYOUTS[layout](*(Path(path).read_text() for path in (cert, key, authority.ca_file))))
+    if subject is NAMELESS:
+        check_nameless(TlsFiles(None, cert, key))
+    else:
+        with pytest.raises(ValueError, match="cert has non empty Common Name"):
+            check_nameless(TlsFiles(None, cert, key))
+
+
+def test_the_proxy_refuses_a_named_certificate_and_its_advice_gives_a_good_one(tmp_path: Path) -> None:
+    certs = tmp_path / "certs"
+    made = CliRunner().invoke(quorateutl.main, ["cert", "cluster", str(certs), "--member=m=127.0.0.1", "--client=root"])
+    assert made.exit_code == 0, made.output
+    addresses = ("--listen-addr", f"127.0.0.1:{free_port()}", "--endpoints", f"https://127.0.0.1:{free_port()}")
+    files = ("--cert", f"{certs}/root.pem", "--key", f"{certs}/root-key.pem")
+    words, environment = command("grpc-proxy", "start", *addresses, *files)
+    ended = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=45, check=False)
+    assert ended.returncode == 1
+    assert ended.stderr.startswith(f"cert has non empty Common Name (root): {certs}/root.pem")
+    advice = shlex.split(ended.stderr.split("`")[1].replace("DIRECTORY", str(certs)))
+    assert CliRunner().invoke(quorateutl.main, advice[1:]).exit_code == 0
+    check_nameless(TlsFiles(None, f"{certs}/proxy.pem", f"{certs}/proxy-key.pem"))
+
+
+def test_a_certificate_that_gets_a_name_after_the_start_is_not_used(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "cluster")
+    own = authority.files("proxy", NAMELESS, Purpose.CLIENT)[:2]
+    endpoints = parse_all([f"https://127.0.0.1:{free_port()}" for _ in range(2)])
+
+    async def scenario() -> None:
+        channels = Channels(endpoints, TlsFiles(str(authority.ca_file), *own), ChannelOptions())
+        channels.next()
+        for named, path in zip(authority.files("root", Subject("root"), Purpose.CLIENT)[:2], own, strict=True):
+            shutil.copy(named, path)
+        with pytest.raises(NoEndpointsError):
+            channels.next()
+        await channels.close()
+
+    asyncio.run(scenario())
