@@ -2,6 +2,7 @@
 
 If a running cluster has added a member and the member founds its own cluster instead, its log belongs to the wrong
 cluster for good. If a member gets other peer URLs than the cluster knows, the others cannot reach it.
+If the data of each member was restored for a cluster of its own, all members would serve, each with other keys.
 """
 
 from __future__ import annotations
@@ -9,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from quorate.consensus.joining import Known
-from quorate.consensus.membership import Meta
+from quorate.consensus.membership import Membership, Meta
 from quorate.node import logs
+from quorate.node.advice import RESTORE_BACKUP
 from quorate.node.config import DEFAULT_PEER_URL, Config
 from quorate.node.lifecycle import OperatorError
 
@@ -36,6 +38,33 @@ def refuse_founding(known: Known, own_urls: Iterable[str]) -> None:
         running_cluster_id=f"{known.cluster_id:x}",
         member_id=f"{member.id:x}",
     )
+
+
+def refuse_other_data(config: Config, own_id: int, membership: Membership, is_unused: bool) -> None:
+    """Raise OperatorError if the data is that of another member, or of a smaller cluster than the flags describe.
+
+    `membership` includes the whole log. `is_unused` is true if the data was restored and has no entries yet.
+
+    Flags may be outdated otherwise: a cluster grows and shrinks, its members move, and their flags stay.
+    """
+    own, listed = membership.members.get(own_id), config.initial_members
+    if own is None or own_id not in membership.conf.members() or config.force_new_cluster:
+        return
+    holds = f"{config.data_dir} (--data-dir) holds the data of the member {own.name} at {','.join(own.peer_urls)}"
+    given = set(config.initial_advertise_peer_urls)
+    for other in membership.members.values():
+        if other.id != own_id and (other.name, set(other.peer_urls)) == (config.name, given):
+            raise OperatorError(
+                f"{holds}, but the flags are those of the member {other.name}: start it with its own data directory, "
+                "or on an empty one with --initial-cluster-state existing"
+            )
+    was_always_alone = len(membership.members) == 1 and not membership.removed
+    is_elsewhere = set(own.peer_urls) != set(listed.get(config.name, given))
+    if len(membership.members) < len(listed) and (is_unused or (was_always_alone and is_elsewhere)):
+        raise OperatorError(
+            f"{holds} in a cluster of {len(membership.members)}, but --initial-cluster lists {len(listed)} members, "
+            f"which would not form one cluster: {RESTORE_BACKUP}, or, if this data is right, list only its members"
+        )
 
 
 def warn_of_other_urls(config: Config, meta: Meta) -> None:

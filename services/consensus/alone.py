@@ -15,6 +15,7 @@ from quorate.consensus.known_members import known_membership
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.node import logs
+from quorate.node.advice import RESTORE_BACKUP
 from quorate.node.lifecycle import OperatorError
 
 log = logs.named("bootstrap")
@@ -28,7 +29,10 @@ def go_alone(start: Start, terms: int) -> None:
     index = wal.last_index
     membership = known_membership(start.meta.membership, wal.recovered, index)
     if own not in membership.members:
-        raise OperatorError(f"member {own:x} was removed from its cluster; restore a backup instead")
+        raise OperatorError(
+            f"member {own:x} was removed from its cluster; add it again on an empty data directory, or, if no member "
+            f"is left, {RESTORE_BACKUP}"
+        )
     alone = ConfState(voters=(own,))
     if membership.conf == alone and wal.hard_state.commit == index:
         return

@@ -1,7 +1,7 @@
 """The start of a member: found a cluster, join a running one, or restart from the log.
 
-If the data directory has a log, the `initial-*` flags are ignored. Errors have etcd's texts, because operators search
-for them.
+If the data directory has a log, the `initial-*` flags have no effect; `added` refuses those that contradict the log.
+Errors have etcd's texts, because operators search for them.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from quorate.consensus import forgotten, healing
-from quorate.consensus.added import refuse_founding, warn_of_other_urls
+from quorate.consensus.added import refuse_founding, refuse_other_data, warn_of_other_urls
 from quorate.consensus.healing import Help
 from quorate.consensus.joining import FetchMembers, Known, Patience, running_cluster
+from quorate.consensus.known_members import known_membership
 from quorate.consensus.membership import Member, Membership, Meta, member_id
 from quorate.consensus.meta import MetaFiles
 from quorate.consensus.raft.messages import ConfState, EntryKind, HardState
@@ -139,6 +140,9 @@ def restart(config: Config, segment_bytes: int) -> Start:
         if meta.membership.index < wal.first_index() - 1:
             raise DamagedLog(str(directory / "meta.a"), 0, "the membership is older than the log's beginning")
         forgotten.check_end(directory, meta.membership.index, wal.last_index)
+        is_unused = 0 < index == wal.last_index == len(meta.membership.members)  # see `restoring`
+        known = known_membership(meta.membership, wal.recovered, wal.last_index)
+        refuse_other_data(config, meta.member_id, known, is_unused)
     except BaseException:
         wal.abandon()
         raise

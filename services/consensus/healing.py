@@ -32,6 +32,7 @@ from quorate.consensus.segments import segment_paths, write_durably
 from quorate.consensus.wal import Wal
 from quorate.consensus.wal_format import DamagedLog, SegmentHeader
 from quorate.node import logs, quarantine
+from quorate.node.advice import RESTORE_BACKUP
 from quorate.node.config import Config
 from quorate.node.directories import sync_directory
 from quorate.node.lifecycle import OperatorError
@@ -75,8 +76,8 @@ def heal(config: Config, damage: DamagedLog, help_: Help, segment_bytes: int) ->
     claim, urls = _remains(config)
     if not urls:
         raise OperatorError(
-            f"{damage}; this member knows no others to recover from: restore a backup with `quorateutl snapshot "
-            f"restore` into another --data-dir, or, if there are others, name them in --initial-cluster"
+            f"{damage}; this member knows no others to recover from: if there are others, name them in "
+            f"--initial-cluster; otherwise {RESTORE_BACKUP} into another --data-dir"
         )
     log.error("the log is damaged; this member recovers from the others", damage=str(damage), file=damage.file)
     help_.on_wait(claim)

@@ -16,6 +16,7 @@ from quorate.consensus.handover import hand_over, successor
 from quorate.consensus.raft.messages import NOBODY
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
+from quorate.node.advice import RESTORE_BACKUP
 from quorate.node.lifecycle import OperatorError
 from quorate.wire.messages import ClusterOp
 
@@ -61,7 +62,7 @@ class Rebuilding:
         if not others:
             raise OperatorError(
                 f"the database was lost and the log does not reach back to its beginning (it starts at index "
-                f"{driver.core.first_index}): restore a backup with `quorateutl snapshot restore`; what was damaged is "
+                f"{driver.core.first_index}): {RESTORE_BACKUP}; what was damaged is "
                 "in the directory quarantine beside the database"
             )
         if not self._is_told:

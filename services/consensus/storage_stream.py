@@ -17,6 +17,7 @@ from quorate.consensus.membership import Meta
 from quorate.consensus.neighbours import SnapshotCourier
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import Entry, EntryKind, Role
+from quorate.node.advice import RESTORE_BACKUP, RESTORE_DATABASE
 from quorate.node.lifecycle import OperatorError
 from quorate.wire import messages
 from quorate.wire.lineage import Lineage
@@ -182,7 +183,7 @@ class StorageStream:
         if core.first_index > 1 and core.conf_state.members() <= {core.id}:
             raise OperatorError(
                 f"the database and the log are of different histories ({found}), and the log does not reach back to "
-                "its beginning: put back the files of one backup, or restore one with `quorateutl snapshot restore`"
+                f"its beginning: put back the files of one backup, or {RESTORE_BACKUP}"
             )
         self.start_index = None
         self.channel.send(Kind.DISOWN, f"the database is of another history than the log: {found}".encode())
@@ -190,8 +191,9 @@ class StorageStream:
     def _replaced_log(self, index: int) -> OperatorError:
         return OperatorError(
             f"the database is at log index {index} and the log ends at {self._core.last_index}: "
-            "the log was replaced or lost; put it back (--wal-dir), or make a data directory of the database "
-            "with `quorateutl snapshot restore member/snap/db --skip-hash-check --data-dir DIRECTORY`"
+            "the log was replaced or lost; put it back (--wal-dir); if a majority of the members is intact, start this "
+            "one on an empty data directory with --initial-cluster-state existing; otherwise keep member/snap/db: "
+            f"{RESTORE_DATABASE}"
         )
 
     def isolate(self) -> None:

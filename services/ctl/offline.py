@@ -18,6 +18,7 @@ from quorate.ctl import etcd_file, go_text
 from quorate.ctl.backup import say
 from quorate.ctl.file_commands import FileCommand
 from quorate.node import ownership, run_directory
+from quorate.node.advice import RESTORE_DATABASE
 from quorate.node.config import Config
 from quorate.node.places import RUN_LINK
 from quorate.storage import schema, snapshot
@@ -39,7 +40,7 @@ def held(config: Config) -> Iterator[Path]:
     if not database.exists():
         raise click.ClickException(f"open {database}: no such file or directory")
     if etcd_file.is_etcd_file(database):
-        raise click.ClickException(f"{database} is etcd's: `quorateutl snapshot restore --skip-hash-check` takes it")
+        raise click.ClickException(f"{database} is etcd's: {RESTORE_DATABASE}")
     link = Path(config.data_dir) / RUN_LINK
     run = Path(config.data_dir, link.readlink()) if link.is_symlink() else config.run_path
     with ExitStack() as locks, limited(config):

@@ -14,7 +14,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from quorate.node import flags, listening, logs, ownership, run_directory
+from quorate.node import advice, flags, listening, logs, ownership, run_directory
 from quorate.node.config import Config
 from quorate.node.lifecycle import OperatorError
 from quorate.node.places import FATAL_FILE, RUN_LINK, SUPERVISOR_SOCKET
@@ -75,10 +75,8 @@ def prepare_data_directory(config: Config) -> None:
     except OSError as error:
         raise OperatorError(f"cannot write to {error.filename} (--data-dir): {_reason(error)}") from None
     if is_etcds_database(snap / "db"):
-        raise OperatorError(
-            f"{config.data_dir} (--data-dir) holds the data of an etcd; `quorateutl snapshot restore {snap}/db "
-            "--skip-hash-check --data-dir DIRECTORY` makes a data directory of it"
-        )
+        cure = advice.restore_as_configured(config, snap / "db")
+        raise OperatorError(f"{config.data_dir} (--data-dir) holds the data of an etcd; {cure}")
     mode = Path(config.data_dir).stat().st_mode
     if mode & 0o077:
         logs.named().warn(

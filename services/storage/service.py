@@ -89,7 +89,7 @@ class Service:
         self.applier = Applier(state, self.headers, settings.quota_bytes)
         self.questions = Questions(self.applier)
         self.compaction = Compaction(state.store)
-        corruption = corruption_of(settings, clock.monotonic())
+        corruption = corruption_of(settings, clock.monotonic(), state.lineage.current.is_restored)
         retention = auto_compaction.policy(
             settings.auto_compaction_mode, settings.auto_compaction_retention, clock.monotonic()
         )

@@ -37,8 +37,10 @@ def lease_ttl_min(election_timeout_ms: int) -> int:
     return ceil(1.5 * election_timeout_ms / 1000)
 
 
-def corruption_of(settings: Settings, now: float) -> Corruption:
-    """The schedule for comparing the members' data."""
+def corruption_of(settings: Settings, now: float, is_restored: bool) -> Corruption:
+    """The schedule for comparing the members' data. Members may have been restored from different files."""
     compaction_ms = settings.compact_hash_check_time if settings.feature_enabled("CompactHashCheck") else 0
     wants_initial = settings.feature_enabled("InitialCorruptCheck")
-    return Corruption(settings.corrupt_check_time / 1000, compaction_ms / 1000, wants_initial, now)
+    corruption = Corruption(settings.corrupt_check_time / 1000, compaction_ms / 1000, wants_initial or is_restored, now)
+    corruption.is_unsure = wants_initial  # otherwise a difference raises the alarm, which outlasts a restart
+    return corruption

@@ -28,6 +28,11 @@ class Lineage(NamedTuple):
         """Whether the database names another cluster than this one."""
         return self.cluster_id not in (0, cluster_id)
 
+    @property
+    def is_restored(self) -> bool:
+        """Whether the database was restored from a backup and has applied no commands since."""
+        return self.witness_checksum == NO_ENTRY
+
     def pack(self) -> bytes:
         return STORAGE_LINEAGE.pack(*self)
 
