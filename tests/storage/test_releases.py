@@ -1,12 +1,10 @@
 """The state machines of all releases get the same random entries and reach the same states."""
 
-import os
-import random
 from pathlib import Path
 
 import pytest
 
-from harness import releases, servers
+from harness import releases, seeds, servers
 from harness.random_log import RandomLog
 from quorate.api.calls import lease_commands
 from quorate.storage.apply import AUTH_COMMANDS
@@ -18,13 +16,8 @@ from quorate.wire.messages import EntryKind
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
 from tests.storage.member import Member
 
-SEED = int(os.environ.get("QUORATE_SEED") or random.randrange(1 << 32))
+SEED = seeds.drawn()
 ENTRIES = 2000
-
-
-@pytest.fixture(autouse=True)
-def print_seed() -> None:
-    print(f"QUORATE_SEED={SEED}")
 
 
 def of_this_version(op: int, identity: bytes) -> tuple[bytes, ...]:
