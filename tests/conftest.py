@@ -11,8 +11,8 @@ os.environ.setdefault("QUORATE_WAL_SEGMENT_BYTES", str(8 << 20))
 pytest_plugins = ["harness.suite.failures", "harness.suite.replay", "harness.suite.skips"]
 
 TESTS = Path(__file__).parent
-# Folders and modules in which most tests start real servers or simulate whole clusters.
-SLOW = ("client", "cluster", "conformance", "console", "simulation")
+# Folders or modules in which many tests start real servers or simulate whole clusters.
+SLOW = ("client", "cluster", "conformance", "console", "ctl", "discovery", "proxy", "simulation")
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects

@@ -50,7 +50,7 @@ class Bug:
     links: Links = WIDE
     seconds: int = 6
     catchup_entries: int = 0  # entries that the log keeps for lagging members; 0: as drawn
-    is_quick: bool = False  # `make test` tries it
+    is_quick: bool = False  # `make test-all` tries it
 
     @property
     def name(self) -> str:
