@@ -38,7 +38,8 @@ def unseeded(source: str) -> list[int]:
 def test_all_randomness_of_the_tests_has_a_seed() -> None:
     files = [path.relative_to(ROOT) for folder in ("tests", "harness") for path in (ROOT / folder).rglob("*.py")]
     found = {str(path): lines for path in files if (lines := unseeded((ROOT / path).read_text()))}
-    assert ALLOWED.keys() == found.keys(), f"use harness.seeds: {found}"
+    assert {} == {path: lines for path, lines in found.items() if path not in ALLOWED}, "use harness.seeds"
+    assert ALLOWED.keys() <= found.keys()
 
 
 @pytest.mark.parametrize(

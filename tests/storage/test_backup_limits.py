@@ -1,6 +1,6 @@
 """A backup is bounded when its client stalls, and whole with keys and values of every size."""
 
-import os
+import random
 import socket
 import sqlite3
 from contextlib import closing
@@ -28,7 +28,7 @@ def test_a_stalled_backup_releases_the_wal(member, listener, tmp_path, monkeypat
     stream, _ = listener.accept()
     wait_until(lambda: len(stream.recv(1 << 16, socket.MSG_PEEK)) == 1 << 16, "the backup is being sent")
     while schema.wal_of(member.path).stat().st_size <= 2 * wal_bytes:
-        member.put(b"later", os.urandom(1 << 20))
+        member.put(b"later", random.Random(0).randbytes(1 << 20))
         member.state.commit()
     with closing(sqlite3.connect(member.path, timeout=0)) as connection:
         restart = "PRAGMA wal_checkpoint(TRUNCATE)"
