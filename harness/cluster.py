@@ -12,7 +12,8 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Final, Literal
 
@@ -84,7 +85,10 @@ def restart_service(node: Node, service: Service) -> int:
 
 @contextmanager
 def paused(node: Node, *services: Service) -> Iterator[None]:
-    """Stop the given services (all, if none is given) with SIGSTOP, and continue them after the block."""
+    """Stop the given services (all, if none is given) with SIGSTOP, and continue them after the block.
+
+    The node restarts a single service that stands still for about a quarter of a minute.
+    """
     pids = [pid for service in services for pid in service_pids(node, service)]
     pids = pids if services else processes.marked(node.mark)
     for pid in pids:
@@ -105,6 +109,20 @@ def _stands_still(pid: int) -> bool:
     except OSError:
         return not processes.command_line(pid)
     return all(state.rpartition(")")[2].split()[0] in "tTZX" for state in threads)
+
+
+def page(node: Node, path: str, body: str | None = None, timeout_s: float = 30.0) -> tuple[int, str]:
+    """Status and text of a page, or of a POST if there is a body. The status is 0 without an answer.
+
+    Unlike gRPC, this works before the member has joined its cluster.
+    """
+    try:
+        with closing(HTTPConnection(node.endpoint, timeout=timeout_s)) as connection:
+            connection.request("GET" if body is None else "POST", path, body)
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode()
+    except (OSError, HTTPException) as error:
+        return 0, repr(error)
 
 
 def wait_until(condition: Callable[[], bool], what: str, within_s: float = BACK_WITHIN_S) -> None:

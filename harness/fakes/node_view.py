@@ -14,6 +14,14 @@ class FakeNode:
         self.linearizable_read_error: EtcdError | None = None
         self.version: str | None = "3.6.0"
         self.texts: list[str] = []
+        self.joined = True
+        self.complaints: list[str] = []
+
+    def has_joined(self) -> bool:
+        return self.joined
+
+    def hangs(self) -> list[str]:
+        return self.complaints
 
     async def status(self) -> rpc_pb2.StatusResponse:
         return self.answer

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+from math import inf
 from typing import Final
 
 from quorate.api import assembly
+from quorate.api.calls.dispatch import Calls
+from quorate.api.calls.joining import wait_joined
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics import tracing
-from quorate.node import lifecycle
+from quorate.api.port.listener import Listener, ListenSocket
+from quorate.node import board, lifecycle
 from quorate.node.config import Config
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 
-READY_TIMEOUT_S: Final = 5.0  # etcd: --wait-cluster-ready-timeout; serve by then even if no leader was found
+ACCEPT_S: Final = 5.0  # of a start, during which connections wait in the backlog; a usual start joins sooner
+NEIGHBOURS_S: Final = 1.0  # between two checks of the other processes
 GRACE_S: Final = 5.0  # for calls in progress at shutdown
 
 
@@ -35,12 +40,9 @@ async def main(config: Config) -> None:
             clocks = [tasks.create_task(listener.run_clock()), tasks.create_task(ring.fail())]
             if expiry is not None and number == 0:
                 clocks.append(tasks.create_task(expiry.watch()))
-            if await ring.wait_ready(READY_TIMEOUT_S, stop):
-                for one in sockets:
-                    assembly.announce(one, await listener.serve(one))
-                if number == 0:
-                    lifecycle.ready_to_serve(config)
-                await stop.wait()
+            clocks.append(tasks.create_task(follow_neighbours(ring, calls)))
+            clocks.append(tasks.create_task(serve(config, ring, listener, sockets)))
+            await stop.wait()
             for clock in clocks:
                 clock.cancel()
         await listener.close(GRACE_S)
@@ -48,6 +50,34 @@ async def main(config: Config) -> None:
         ring.close()
         if last_spans is not None:
             await asyncio.to_thread(last_spans)
+
+
+async def serve(config: Config, ring: Ring, listener: Listener, sockets: list[ListenSocket]) -> None:
+    """Accept clients. Until the member has joined, answer HTTP only and report no readiness."""
+    listener.grpc.calls.has_joined = False
+    timeout_ms = config.wait_cluster_ready_timeout
+
+    async def join() -> None:
+        await wait_joined(ring, timeout_ms / 1000 if timeout_ms > 0 else inf)
+        listener.admit_calls()
+
+    async with asyncio.TaskGroup() as tasks:
+        await asyncio.wait([tasks.create_task(join())], timeout=ACCEPT_S)
+        served = [(one, await listener.serve(one)) for one in sockets]
+        for one, address in served:
+            assembly.announce_metrics(one, address)
+    for one, address in served:
+        assembly.announce_clients(one, address)
+    if lifecycle.worker_number() == 0:
+        lifecycle.ready_to_serve(config)
+
+
+async def follow_neighbours(ring: Ring, calls: Calls) -> None:
+    """Follow which processes of the node hang. Raises BrokenLink if a frame of one is missing."""
+    while True:
+        ring.check_gaps()
+        calls.note_hung(board.hung())
+        await asyncio.sleep(NEIGHBOURS_S)
 
 
 if __name__ == "__main__":

@@ -73,7 +73,7 @@ def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
     watch = Watch(ring, watches, limits, progress_s, Random(), callers)  # noqa: S311 - no secret
     recipes = Recipes(ring, watches, lease, callers)
     election = Election(recipes)
-    maintenance = Maintenance(ring, ETCD_VERSION, callers)
+    maintenance = Maintenance(ring, ETCD_VERSION, callers, config.database_path)
     kv = KV(ring, limits, quota, callers)
     services = (
         kv,
@@ -233,12 +233,15 @@ def client_expiry(config: Config) -> Expiry | None:
     return Expiry("client", files)
 
 
-def announce(one: ListenSocket, address: str) -> None:
-    """Log the address at which clients can connect."""
-    if one.kind == "peer":
-        return
+def announce_metrics(one: ListenSocket, address: str) -> None:
+    """Log the address if the socket serves only metrics and probes."""
     if one.kind == "metrics":
         log.info("serving metrics", address=address)
+
+
+def announce_clients(one: ListenSocket, address: str) -> None:
+    """Log the address if the socket serves clients."""
+    if one.kind in ("peer", "metrics"):
         return
     traffic = {"both": "grpc+http"}.get(one.kind, one.kind)
     if one.tls is not None:

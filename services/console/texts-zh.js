@@ -51,6 +51,7 @@ export const zh = {
   "finding.behind": "{member} 落后 {entries} 条；除非磁盘太慢，否则会自行追上",
   "finding.corrupt": "有成员的数据与其他成员不同：请查看其日志，并让其重建数据库",
   "finding.free-space": "数据库中有 {mib} MiB 空闲：整理碎片可归还磁盘",
+  "finding.hang": "有进程没有响应（{error}）：除非它正忙，否则节点会将其重启；请查看日志",
   "finding.learner": "{member} 尚无投票权：追上后请将其提升",
   "finding.unchecked": "暂无已知故障，但目前无法检查成员之间的连接",
   "finding.no-leader": "没有领导者，无法写入：是否有半数以上的成员在运行？",

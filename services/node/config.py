@@ -258,6 +258,9 @@ class Quorate:
 
     run_dir: str = flag("", "Directory of the local sockets; default a short path derived from the data directory.")
     api_workers: Annotated[int, Bounds(1, 64)] = flag(1, "API processes that share the client port.")
+    wait_cluster_ready_timeout: Duration = flag(
+        0, "Serve gRPC after this time even if the member has not joined its cluster; 0: wait without a limit."
+    )
     record_changes: bool = flag(False, "Record the user and the time of each change. All members have to know this.")
     console: str = flag("on", "What browsers may do at /console/: 'on', 'read-only', or 'off' for no console.")
 

@@ -23,8 +23,8 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from quorate.node import board, init_system, logs, memory, profiling
 from quorate.node import config as configuration
-from quorate.node import init_system, logs, memory, profiling
 from quorate.node.config import Config
 from quorate.node.places import FATAL_FILE, SUPERVISOR_PID_VARIABLE, WORKER_VARIABLE
 
@@ -33,6 +33,8 @@ if TYPE_CHECKING:  # storage and watch do not use asyncio; importing it would be
 
 EXIT_OPERATOR_ERROR: Final = 1
 EXIT_BUG: Final = 2  # exit code of a Go panic
+
+BEAT_S: Final = 0.5  # of a service with an asyncio loop; the others beat in each turn of their own loops
 
 LOCKED: Final = ("storage",)  # locked by --memory-mlock: they hold the keys and the database's pages
 
@@ -50,6 +52,7 @@ class StartAgain(Exception):
 def run(service: str, main: Main) -> None:
     """Run as the process `service`: prepare, run `main` (a function or coroutine function), exit. Never returns."""
     _end_with_parent()
+    board.attach(service, worker_number())
     config = configuration.load()
     logs.start(config, service)
     memory.prepare()
@@ -156,9 +159,19 @@ def leave_sentence(run_path: Path, sentence: str) -> None:
 
 
 def _run_loop(program: Coroutine[None, None, None]) -> None:
+    import asyncio
+
     import uvloop
 
-    uvloop.run(program)
+    def beat() -> None:
+        board.beat()
+        asyncio.get_running_loop().call_later(BEAT_S, beat)
+
+    async def beating() -> None:
+        beat()
+        await program
+
+    uvloop.run(beating())
 
 
 def _raise_descriptor_limit() -> None:

@@ -9,6 +9,7 @@ PYTHON_VARIABLE: Final = "QUORATE_PYTHON"  # the interpreter of the services
 API_MORE_VARIABLE: Final = "QUORATE_API_MORE"  # number of api workers beyond the first
 WORKER_VARIABLE: Final = "QUORATE_WORKER"  # number of a process among the workers of one service
 SUPERVISOR_PID_VARIABLE: Final = "QUORATE_SUPERVISOR_PID"  # the process after whose end the kernel kills the services
+BOARD_VARIABLE: Final = "QUORATE_BOARD"  # descriptor of the memory that the processes of a node share
 INIT_SOCKET_VARIABLE: Final = "QUORATE_INIT_SOCKET"  # systemd's NOTIFY_SOCKET; the services get another socket
 SUPERVISOR_FILE_VARIABLE: Final = "QUORATE_SUPERVISORD_CONF"  # another supervisord.conf, set by the operator
 

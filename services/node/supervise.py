@@ -3,6 +3,7 @@
 - The log lines of the services go to the node's own stderr (or stdout, if --log-outputs says so).
 - A service that left a sentence in the run directory ends the node: exit 1, the sentence last.
 - A service that crashes repeatedly ends the node too; systemd or Docker then decides about a restart.
+- A service that hangs is killed and started again (`watchdog.py`).
 - SIGTERM and SIGINT stop the services in order; then the process ends by that signal, as etcd does (0 as process 1).
 - The run directory is removed however the node ends by itself.
 - If another program removes the run directory, the services restart with a new one.
@@ -20,12 +21,13 @@ import os
 import resource
 import signal
 import sys
+import time
 from importlib.util import find_spec
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
-from quorate.node import logs, run_directory
+from quorate.node import board, logs, run_directory
 from quorate.node.init_system import Relay, open_relay
 from quorate.node.outlet import Outlet
 from quorate.node.places import (
@@ -35,6 +37,7 @@ from quorate.node.places import (
     RUN_LOCK_VARIABLE,
     SUPERVISOR_PID_VARIABLE,
 )
+from quorate.node.watchdog import Watchdog
 
 # Supervisor imports an HTTP client, which works without TLS, and hashes, which most builds of Python also have without
 # OpenSSL. Loading OpenSSL would cost two megabytes.
@@ -112,6 +115,7 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
         self._wait_for_any = options.waitpid
         options.waitpid = self._waitpid
         self._log = logs.named()
+        self._watchdog = _share_board(options)
 
     def runforever(self) -> None:
         events.subscribe(events.ProcessLogEvent, self._forward)
@@ -131,14 +135,20 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
             self.options.mood = SupervisorStates.SHUTDOWN
 
     def tick(self, now: float | None = None) -> None:
-        """Check the run directory each turn: without it, no service could restart."""
+        """Check the services, and the run directory: without it, no service could restart."""
         super().tick(now)
+        self._find_hangs(time.monotonic())
         if self.options.mood == SupervisorStates.RUNNING and not run_directory.is_owned(self.run_path, self.lock):
             self._log.warn(
                 "the run directory was removed; starting the services again with a new one", path=str(self.run_path)
             )
             self.options.poller.timeout_s_max = STOPPING_POLL_S
             self.options.mood = SupervisorStates.RESTARTING
+
+    def _find_hangs(self, now: float) -> None:
+        if self._watchdog is not None and self._watchdog.is_due(now) and self.options.mood == SupervisorStates.RUNNING:
+            groups = self.process_groups.values()
+            self._watchdog.check(now, {name: one.pid for group in groups for name, one in group.processes.items()})
 
     def _forward(self, event: Any) -> None:
         """Forward the output of a service in whole lines, so that services do not write into each other's lines."""
@@ -178,6 +188,17 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
         self.sentence = self.sentence or sentence
         self.options.poller.timeout_s_max = STOPPING_POLL_S
         self.options.mood = SupervisorStates.SHUTDOWN
+
+
+def _share_board(options: Any) -> Watchdog | None:
+    """Create the node's board and let the services inherit it. Supervisor closes all other descriptors in a child."""
+    descriptor = board.create()
+    if descriptor is None:
+        logs.named().warn("cannot share memory with the services; a service that hangs is not noticed")
+        return None
+    close = options.close_fd
+    options.close_fd = lambda number: os.set_inheritable(number, True) if number == descriptor else close(number)
+    return Watchdog(board.Board(descriptor), time.monotonic())
 
 
 def main() -> None:

@@ -7,7 +7,7 @@ import sqlite3
 import sys
 from pathlib import Path
 
-from quorate.node import lifecycle, logs, memory, quarantine
+from quorate.node import board, lifecycle, logs, memory, quarantine
 from quorate.node.clock import Clock
 from quorate.node.config import Config
 from quorate.node.lasting import Lasting
@@ -109,6 +109,7 @@ def opened(config: Config, clock: Clock, log: Log) -> State:
                 )
         except DiskFull as finding:
             full_disk.found(now, str(finding))
+            board.beat()
             system.clock.sleep(FULL_DISK_SECONDS)
             continue
         if full_disk.is_on:

@@ -15,7 +15,7 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Final
 
-from quorate.node import quarantine
+from quorate.node import board, quarantine
 from quorate.node.clock import Clock
 from quorate.node.late_import import LateImport
 from quorate.node.logs import Log
@@ -159,6 +159,7 @@ class Service:
     def run(self) -> None:
         """Serve until `stop`, or until an image has to be installed."""
         while not self.is_stopping:
+            board.beat()
             self.turn(IDLE_MS)
         if self.images.to_install is None:
             with suppress(DiskFull):  # rows without room are replayed from the log

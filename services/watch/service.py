@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, Protocol
 
+from quorate.node import board
 from quorate.node.clock import Clock
 from quorate.node.logs import Log
 from quorate.watch.asking import perform
@@ -48,6 +49,7 @@ class Service:
     def run(self) -> None:
         """Serve until `stop`."""
         while not self.is_stopping:
+            board.beat()
             self.turn(int(TICK_SECONDS * 1000))
 
     def stop(self) -> None:

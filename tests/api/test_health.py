@@ -19,6 +19,12 @@ def expect_unhealthy(pages: Pages, path: str, reason: str) -> None:
     assert json.loads(answer.text)["reason"] == reason
 
 
+def test_a_member_that_has_not_joined_is_alive_but_not_ready(pages: Pages) -> None:
+    pages.node.joined = False
+    paths = ("/livez", "/health?serializable=true", "/readyz?exclude=joined", "/readyz", "/health")
+    assert [200, 200, 200, 503, 503] == [pages.get(path).status_code for path in paths]
+
+
 def test_alarms_come_first(pages: Pages) -> None:
     pages.node.answer.leader = 0
     pages.node.answer.errors.append("memberID:10276657743932975437 alarm:NOSPACE ")

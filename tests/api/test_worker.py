@@ -37,23 +37,6 @@ def test_put_is_ordered_and_get_sees_it() -> None:
     run(scenario)
 
 
-def test_a_worker_serves_once_its_member_is_published_or_after_a_timeout() -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            stop = asyncio.Event()
-            w.fake.say_role(replace(LEADER, is_published=False))
-            await until(lambda: w.ring.role is not None and not w.ring.role.is_published)
-            assert await w.ring.wait_ready(0.0, stop), "the time is over"
-            waiting = asyncio.ensure_future(w.ring.wait_ready(60.0, stop))
-            w.fake.say_role(replace(LEADER, term=3, is_published=False))
-            await until(lambda: w.ring.role is not None and w.ring.role.term == 3)
-            assert not waiting.done()
-            w.fake.say_role(LEADER)
-            assert await waiting
-
-    run(scenario)
-
-
 def test_messages_during_the_close_of_the_ring_are_dropped(caplog: pytest.LogCaptureFixture) -> None:
     """A stream that ends at the last moment still releases its place, one turn of the loop later."""
 

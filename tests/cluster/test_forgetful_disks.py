@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import grpc
 import pytest
 
-from harness.cluster import quorate_cluster, wait_until
+from harness.cluster import page, quorate_cluster, wait_until
 from harness.rpc import calling
 from harness.servers import Node
 from quorate.consensus.healing import AILMENT
@@ -40,10 +41,9 @@ def spoil_last_batch(node: Node) -> None:
 
 
 def errors_of(node: Node) -> list[str]:
-    """The errors in the member's status. Empty while it does not answer."""
-    with calling(node.endpoint) as caller, suppress(grpc.RpcError):
-        return list(caller.unary("Maintenance/Status", rpc_pb2.StatusRequest()).errors)
-    return []
+    """The errors in the member's status, over HTTP because it may not have joined. Empty while it does not answer."""
+    code, text = page(node, "/v3/maintenance/status", "{}")
+    return list(json.loads(text).get("errors", [])) if code == 200 else []
 
 
 def test_a_member_whose_disk_lost_acknowledged_writes_heals_and_votes() -> None:

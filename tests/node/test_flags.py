@@ -145,7 +145,8 @@ def test_every_flag_of_etcd_is_known_and_takes_a_value(name: str) -> None:
 
 def test_only_four_flags_are_not_etcds() -> None:
     of_older_releases = {"enable-v2", "experimental-enable-v2v3"}
-    assert set(FLAGS) - set(ETCD_FLAGS) - of_older_releases == {"run-dir", "api-workers", "console", "record-changes"}
+    own = {"run-dir", "api-workers", "console", "record-changes", "wait-cluster-ready-timeout"}
+    assert set(FLAGS) - set(ETCD_FLAGS) - of_older_releases == own
 
 
 def test_flags_may_have_one_or_two_dashes_and_an_equals_sign_or_space() -> None:

@@ -103,6 +103,7 @@ class StreamRoute(NamedTuple):
     open: OpenStream
     serves_learner: bool = False
     is_lasting: bool = False  # ends only at its client's request; cancelled when this worker stops
+    follows_events: bool = False  # its responses come from the watch process
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +134,8 @@ class Calls:
         self.streams = dict(streams)
         self.tallies = {method: Tally() for method in (*self.routes, *self.streams)}
         self._ring = ring
-        self._want_leader: set[_Bound] = set()
+        self.has_joined = True  # false while a starting member takes no gRPC calls
+        self._want_leader: dict[_Bound, StreamRoute] = {}
         self._lasting: set[_Bound] = set()
         self.when_stopping: list[Callable[[], None]] = []  # called once this worker stops
         self._stop_counting: Callable[[], None] | None = None
@@ -233,6 +235,8 @@ class Calls:
         context.requests.streams += 1
         try:
             self._admit(context, route.serves_learner)
+            if context.wants_leader and self._is_cut_off(route):
+                raise CallFailed(errors.NO_LEADER)
             if expires_at is None and not context.wants_leader:
                 return route.open(context, responses, done)
             return self._bound(route, context, responses, done, expires_at)
@@ -247,9 +251,23 @@ class Calls:
         if expires_at is not None:
             bound.undo.append(self._ring.at(expires_at, bound.end, errors.CONTEXT_DEADLINE_EXCEEDED))
         if context.wants_leader:
-            self._want_leader.add(bound)
-            bound.undo.append(lambda: self._want_leader.discard(bound))
+            self._want_leader[bound] = route
+            bound.undo.append(lambda: self._want_leader.pop(bound))
         return bound
+
+    def note_hung(self, programs: tuple[str, ...]) -> None:
+        """Record which other processes of the node hang. Streams that require a leader and depend on one of them end,
+        so that their clients continue at another member.
+        """
+        self._ring.hung = programs
+        if programs:
+            for bound in [bound for bound, route in self._want_leader.items() if self._is_cut_off(route)]:
+                bound.end(errors.NO_LEADER)
+
+    def _is_cut_off(self, route: StreamRoute) -> bool:
+        """Whether a hanging process stands between this stream and the leader."""
+        hung = self._ring.hung
+        return "consensus" in hung or "storage" in hung or (route.follows_events and "watch" in hung)
 
     def _on_role(self, role: Role) -> None:
         """Start the countdown when the leader is lost, and stop it when there is a new one."""
@@ -315,7 +333,7 @@ class _Bound:
 
     def __init__(self, done: StreamDone) -> None:
         self.stream: CallStream | None = None  # set right after the start
-        self.undo: list[Callable[[], None]] = []
+        self.undo: list[Callable[[], object]] = []
         self._done = done
         self._is_over = False
 

@@ -34,7 +34,6 @@ REQUEST_TIMEOUT_S: Final = 5.0  # etcd: ReqTimeout without the elections
 ASK_AGAIN_S: Final = (0.5, 2.0)  # after a neighbour restarted
 SWEEP_INTERVAL_S: Final = 0.1
 FOREVER: Final = float("inf")  # start time of a wait without a time limit
-READY_CHECK_S: Final = 0.01
 FLUSH_RETRY_S: Final = 0.001
 WAITING_MAX: Final = 20_000  # unanswered commands of one worker; etcd refuses at 5,000 entries not applied
 UNSENT_BYTES_MAX: Final = 64 << 20  # of requests while the neighbour is not connected
@@ -82,6 +81,7 @@ class Ring:
         self._role_handlers: list[Callable[[Role], None]] = []
         self.failure: asyncio.Future[None] = self._loop.create_future()  # raises the fault that ends this process
         self.role: Role | None = None  # None until consensus has reported it
+        self.hung: tuple[str, ...] = ()  # the other processes of this node that hang
         self.is_learner = False  # this member does not vote
         self.leader_seen_at = -float("inf")  # last election of a leader that this worker knows of
         self.consensus = endpoint.connect(Address(Part.CONSENSUS))
@@ -194,12 +194,10 @@ class Ring:
 
     @property
     def has_leader(self) -> bool:
-        """Whether a leader is known."""
+        """Whether a leader is known. A member cannot reach it while consensus or storage hangs."""
+        if self.hung and ("consensus" in self.hung or "storage" in self.hung):
+            return False
         return self.role is not None and self.role.leader_id != 0
-
-    @property
-    def _is_placed(self) -> bool:
-        return self.has_leader and self.role is not None and self.role.is_published
 
     @property
     def waiting(self) -> int:
@@ -211,18 +209,9 @@ class Ring:
         """Whether consensus and storage are both connected."""
         return self.role is not None and self.consensus.opened and self.storage.opened
 
-    async def wait_ready(self, timeout_s: float, stop: asyncio.Event) -> bool:
-        """Wait until consensus and storage are connected. Then wait up to `timeout_s` for a leader, and for this
-        member's name and URLs to be in the log. False: `stop` came first.
-        """
-        ends_at: float | None = None
-        while not stop.is_set():
-            if self.is_ready:
-                ends_at = ends_at or self.now() + timeout_s
-                if self._is_placed or self.now() >= ends_at:
-                    return True
-            await asyncio.sleep(READY_CHECK_S)
-        return False
+    def check_gaps(self) -> None:
+        """Raise BrokenLink if a neighbour's frame is missing for too long. Call it once a second."""
+        self._endpoint.check_gaps()
 
     async def fail(self) -> None:
         """Wait for the fault that ends this process, and raise it."""

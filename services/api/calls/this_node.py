@@ -14,6 +14,7 @@ from quorate.api.calls.dispatch import NODE_CONTEXT, Calls
 from quorate.api.calls.protocols import Done, Failed, awaited
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics.fellows import Fellows
+from quorate.node import board
 from quorate.proto import rpc_pb2
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE
@@ -37,6 +38,14 @@ class ThisNode:
         self._figures: dict[int, asyncio.Future[str]] = {}  # by request id
         for part in Part:
             ring.on_message(part, Kind.STATS, self._on_figures)
+
+    def has_joined(self) -> bool:
+        """Whether the member has joined its cluster since the node started."""
+        return self._calls.has_joined
+
+    def hangs(self) -> list[str]:
+        """A sentence for each other process of the node that hangs."""
+        return [board.complaint(program) for program in self._ring.hung]
 
     async def status(self) -> rpc_pb2.StatusResponse:
         """Maintenance.Status of this member; raises Failed."""

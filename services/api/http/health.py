@@ -1,7 +1,8 @@
 """/health, /livez and /readyz: whether this member can serve clients, and the reason if it cannot.
 
 /health checks in etcd's order: alarms, leader, one read. The other two run named checks; each check also has its own
-path.
+path. The checks that etcd does not have come first, and are shown only if they fail: the others would then wait for
+seconds.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -21,6 +22,8 @@ Check = Callable[[], Awaitable[str]]  # the failure; empty if the check passed
 
 _NO_SNIFF: Final = {"X-Content-Type-Options": "nosniff"}
 _ALARM_MARK: Final = "alarm:"
+NOT_JOINED: Final = "quorate: this member has not joined its cluster yet"
+PRECONDITIONS: Final = ("processes", "joined")
 
 
 def router(node: NodeView, metrics: Metrics) -> APIRouter:
@@ -61,6 +64,8 @@ FAILED: Final = _text("[-]name failed: reason\n", "A line for each check, and wh
 
 async def why_unhealthy(node: NodeView, exclude: frozenset[str], serializable: bool) -> str:
     """The first reason that etcd would give. Empty for a healthy member."""
+    if hangs := node.hangs():
+        return hangs[0]
     try:
         status = await node.status()
     except Failed as failed:
@@ -70,6 +75,8 @@ async def why_unhealthy(node: NodeView, exclude: frozenset[str], serializable: b
             return f"ALARM {alarm if alarm in ('NOSPACE', 'CORRUPT') else 'UNKNOWN'}"
     if not serializable and status.leader == 0:
         return "RAFT NO LEADER"
+    if not serializable and not node.has_joined():
+        return NOT_JOINED
     try:
         await node.read(serializable)
     except Failed as failed:
@@ -87,13 +94,21 @@ class Checks:
 
     def __init__(self, node: NodeView) -> None:
         self._node = node
-        self.live: Mapping[str, Check] = {"serializable_read": self._serializable_read}
+        self.live: Mapping[str, Check] = {"processes": self._processes, "serializable_read": self._serializable_read}
         self.ready: Mapping[str, Check] = {
+            "processes": self._processes,
+            "joined": self._joined,
             "data_corruption": self._data_corruption,
             "serializable_read": self._serializable_read,
             "linearizable_read": self._linearizable_read,
             "non_learner": self._non_learner,
         }
+
+    async def _processes(self) -> str:
+        return "; ".join(self._node.hangs())
+
+    async def _joined(self) -> str:
+        return "" if self._node.has_joined() else NOT_JOINED
 
     async def _serializable_read(self) -> str:
         return await self._read(serializable=True)
@@ -155,9 +170,13 @@ async def _run(
     failed = False
     for name, check in checks.items():
         wrong = await check()
+        if name in PRECONDITIONS and not wrong:
+            continue
         metrics.count_check(kind, name, passed=not wrong)
         failed = failed or bool(wrong)
         lines.append(f"[-]{name} failed: {wrong}\n" if wrong else f"[+]{name} ok\n")
+        if name in PRECONDITIONS:
+            break
     lines += left_out
     if failed:
         return PlainTextResponse("".join(lines), 503, _NO_SNIFF)

@@ -8,6 +8,12 @@ from quorate.proto import rpc_pb2
 class NodeView(Protocol):
     """Questions about this node. They run with the node's own rights, independent of authentication."""
 
+    def has_joined(self) -> bool:
+        """Whether the member has joined its cluster since the node started."""
+
+    def hangs(self) -> list[str]:
+        """A sentence for each other process of the node that hangs."""
+
     async def status(self) -> rpc_pb2.StatusResponse:
         """Maintenance.Status of this member. Needs no quorum. Raises Failed."""
 

@@ -128,3 +128,13 @@ def is_http2(first: bytes) -> bool | None:
     if len(first) < len(_PREFACE_START) and _PREFACE_START.startswith(first):
         return None
     return first.startswith(_PREFACE_START)
+
+
+def has_request(first: bytes) -> bool:
+    """Whether the first octets of an HTTP/2 connection, from the preface on, reach a HEADERS frame."""
+    position = len(PREFACE)
+    while position + 3 < len(first):  # a frame begins with three octets of length and one of type
+        if first[position + 3] == HEADERS:
+            return True
+        position += FRAME_HEADER_BYTES + int.from_bytes(first[position : position + 3], "big")
+    return False

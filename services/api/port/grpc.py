@@ -51,6 +51,7 @@ class Offer:
     streams: Container[str]
     app: App | None  # for requests other than gRPC
     limits: Limits
+    needs_join: bool = False  # calls are refused until the member has joined its cluster
 
 
 class GrpcServer:
@@ -242,6 +243,8 @@ class GrpcConnection(asyncio.Protocol):
 
     def _take(self, events: list[Event], now: float) -> None:
         calls = self._calls
+        if not calls.has_joined and self._offer.needs_join:
+            events = self._refuse_calls(events)
         for event in events:
             kind, stream_id, head, message = event
             if kind != CALL:
@@ -260,6 +263,14 @@ class GrpcConnection(asyncio.Protocol):
             )
             if cancel is not None:
                 self._cancels[stream_id] = cancel
+
+    def _refuse_calls(self, events: list[Event]) -> list[Event]:
+        """Refuse the gRPC calls as unprocessed, and send their client to another member. Returns the other events."""
+        for kind, stream_id, head, _message in events:
+            if not head.is_plain and kind in (CALL, OPENED):
+                self.engine.sender.reset(stream_id, REFUSED_STREAM)
+                self.drain()
+        return [event for event in events if event[2].is_plain]
 
     def _take_other(self, event: Event) -> None:
         """Handle an event of a streaming call, or the end of a unary call."""

@@ -2,6 +2,10 @@
 
 A connection that begins with the HTTP/2 preface goes to the gRPC server, which also serves plain requests. Any other
 connection goes to uvicorn's HTTP/1.1 protocol, with the octets read so far. Both run the same ASGI application.
+
+Until the member has joined its cluster, a gRPC client must not regard its connection as usable. gRPC libraries wait for
+the server's SETTINGS before their first call; browsers and probes send their request at once. So an HTTP/2 connection
+gets no answer until it has sent a request or the member has joined.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 from urllib.parse import urlsplit
 
 from quorate.api.http.asgi import App
-from quorate.api.http2.frames import is_http2
+from quorate.api.http2.frames import has_request, is_http2
 from quorate.api.port.grpc import GrpcConnection, GrpcServer, Offer
 from quorate.api.port.peer_calls import on_the_peer_port
 from quorate.api.port.tls import Encrypted, TlsPort
@@ -28,6 +32,7 @@ if TYPE_CHECKING:
 BACKLOG: Final = 4_096
 CONNECTIONS_MAX: Final = 50_000  # of one worker; further connections are closed at once
 FIRST_OCTETS_TIMEOUT_S: Final = 60.0  # until the first octets of a client
+EARLY_BYTES_MAX: Final = 4_096  # kept of a connection that waits for the member to join
 TICK_S: Final = 1.0
 
 Kind = Literal["both", "grpc", "http", "metrics", "peer"]
@@ -107,12 +112,19 @@ class FirstOctets(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._data += data
+        self.decide()
+
+    def decide(self) -> None:
+        """Hand the connection to its protocol, unless it has to wait for more octets or for the member to join."""
         if self._transport is None:
             return
         speaks_http2 = is_http2(self._data)
         if speaks_http2 is None:
             return
         if speaks_http2:
+            is_early = self._offer.needs_join and not self._listener.grpc.calls.has_joined
+            if is_early and len(self._data) < EARLY_BYTES_MAX and not has_request(self._data):
+                return
             self._hand_over(GrpcConnection(self._listener.grpc, self._offer, self._common_name))
         elif self._kind in ("grpc", "peer"):
             self._transport.abort()
@@ -180,7 +192,7 @@ class Listener:
         calls = self.grpc.calls
         if not has_calls:
             return Offer((), {}, (), app, limits)
-        return Offer(self.grpc.unary, calls.routes, calls.streams, app, limits)
+        return Offer(self.grpc.unary, calls.routes, calls.streams, app, limits, needs_join=True)
 
     async def serve(self, one: ListenSocket) -> str:
         """Accept clients on a bound socket. Returns its address, with the chosen port if the URL named port 0."""
@@ -200,6 +212,12 @@ class Listener:
         self._servers.append(server)
         host, port = one.bound.getsockname()[:2]
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+    def admit_calls(self) -> None:
+        """Serve gRPC from now on, also on the connections that have waited for it."""
+        self.grpc.calls.has_joined = True
+        for first in list(self.undecided):
+            first.decide()
 
     async def run_clock(self) -> None:
         """Advance the timers of keepalive, flood meters and the Date header once a second."""

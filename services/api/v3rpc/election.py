@@ -47,7 +47,7 @@ class Election:
         }
 
     def streams(self) -> dict[str, StreamRoute]:
-        return {"/v3electionpb.Election/Observe": StreamRoute(self.observe, is_lasting=True)}
+        return {"/v3electionpb.Election/Observe": StreamRoute(self.observe, is_lasting=True, follows_events=True)}
 
     async def campaign(self, keys: Keys, request: CampaignRequest) -> CampaignResponse:
         """Create a candidate key and wait for leadership."""

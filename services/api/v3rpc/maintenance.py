@@ -4,12 +4,16 @@ contribute to the status.
 
 from __future__ import annotations
 
+from contextlib import suppress
+from pathlib import Path
+
 from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.protocols import CallStream, Done
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.permission import Permission
 from quorate.api.v3rpc.snapshot import Download
+from quorate.node import board
 from quorate.proto.rpc_pb2 import (
     AlarmRequest,
     DefragmentRequest,
@@ -18,15 +22,17 @@ from quorate.proto.rpc_pb2 import (
     StatusRequest,
     StatusResponse,
 )
-from quorate.wire.identity import Need
+from quorate.wire import errors
+from quorate.wire.identity import NODE, Need
 from quorate.wire.messages import ClusterOp, Op
 
 
 class Maintenance:
     """The service. `version` is the etcd release whose API is implemented."""
 
-    def __init__(self, ring: Ring, version: str, callers: Callers) -> None:
+    def __init__(self, ring: Ring, version: str, callers: Callers, database: Path | None = None) -> None:
         self._ring = ring
+        self._database = database
         self._callers = callers
         self._permission = Permission(ring)
         self._version = version
@@ -75,8 +81,16 @@ class Maintenance:
         self._permission.ask(Need.ADMIN, context, done, expires_at, lambda: self._ring.call(op, body, done, expires_at))
 
     def status(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
-        """Ask storage and consensus at once. Answer with both results merged, or with the first error."""
+        """Ask storage and consensus at once. Answer with both results merged, or with the first error.
+
+        A process that hangs is not asked, but named among the errors.
+        """
         StatusRequest.FromString(body)
+        hung = self._ring.hung
+        is_open = self._ring.storage.opened and not self._callers.state.enabled
+        if "storage" in hung and not is_open and context.identity != NODE:
+            done(errors.Code.UNAVAILABLE, board.complaint("storage"), b"")  # only storage can check the permission
+            return
         shares: list[bytes] = []
         is_over = False
 
@@ -93,13 +107,28 @@ class Maintenance:
                 is_over = True
                 done(0, "", self._composed(shares))
 
-        self._ring.add(self._ring.local, Op.STATUS, body, take, expires_at, context.identity)
-        self._ring.call(ClusterOp.STATUS, body, take, expires_at)
+        if "storage" in hung:
+            take(0, "", self._without_storage())
+        else:
+            self._ring.add(self._ring.local, Op.STATUS, body, take, expires_at, context.identity)
+        if "consensus" in hung:
+            take(0, "", StatusResponse(errors=[errors.NO_LEADER.text]).SerializeToString())
+        else:
+            self._ring.call(ClusterOp.STATUS, body, take, expires_at)
+
+    def _without_storage(self) -> bytes:
+        """Replace the share of storage by the size of its file. It is never 0, because etcdctl divides by it."""
+        size_bytes = 1
+        with suppress(OSError):
+            if self._database is not None:
+                size_bytes = self._database.stat().st_size or 1
+        return StatusResponse(dbSize=size_bytes, dbSizeInUse=size_bytes).SerializeToString()
 
     def _composed(self, shares: list[bytes]) -> bytes:
         """Merge the answers of storage and consensus, which set different fields. Add an error without a leader."""
         status = StatusResponse(version=self._version)
         for share in shares:
             status.MergeFromString(share)
+        status.errors.extend(map(board.complaint, self._ring.hung))
         status.downgradeInfo.SetInParent()  # always sent since etcd 3.6; Go clients read its fields
         return status.SerializeToString()

@@ -46,7 +46,7 @@ class Watch:
         self._unasked: deque[Callable[[], None]] = deque()  # bounded by PLACES_MAX
 
     def streams(self) -> dict[str, StreamRoute]:
-        return {"/etcdserverpb.Watch/Watch": StreamRoute(self.open, is_lasting=True)}
+        return {"/etcdserverpb.Watch/Watch": StreamRoute(self.open, is_lasting=True, follows_events=True)}
 
     def open(self, context: Context, responses: Responses, done: StreamDone) -> CallStream:
         return _Call(self, self._ring, context, responses)

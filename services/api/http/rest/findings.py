@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from pydantic import Field
 
 from quorate.api.http.rest.models import Model
+from quorate.node import board
 from quorate.proto import rpc_pb2 as rpc
 
 if TYPE_CHECKING:
@@ -122,6 +123,9 @@ def _alarms(status: rpc.StatusResponse) -> Iterable[Finding]:
         elif "alarm:CORRUPT" in error:
             text = "a member has other data than the rest: see its log, and let it rebuild its database"
             yield Finding(level="bad", type="corrupt", text=text)
+        elif error.endswith(board.HANGS):
+            text = f"{error.removeprefix('quorate: ')}: the node restarts it unless it is busy; see the log"
+            yield Finding(level="bad", type="hang", text=text, facts={"error": error})
 
 
 def _disk(status: rpc.StatusResponse, samples: Samples) -> Iterable[Finding]:
