@@ -50,7 +50,18 @@ KNOBS: Final[Mapping[str, tuple[tuple[str, ...], ...]]] = {
 class Member(Node):
     """A node whose data directory is on its own disk."""
 
-    __slots__ = ("began", "busy", "disk", "lives", "may_trace", "plain", "starts", "stopped_by", "troubles")
+    __slots__ = (
+        "began",
+        "busy",
+        "disk",
+        "lives",
+        "may_trace",
+        "paused_pids",
+        "plain",
+        "starts",
+        "stopped_by",
+        "troubles",
+    )
 
     disk: Disk | None
     plain: servers.Product  # its program, with the real clocks of this machine
@@ -58,6 +69,7 @@ class Member(Node):
     stopped_by: list[str]  # faults that may end the node; any other end is a finding
     troubles: list[str]  # other faults that may keep it from serving
     may_trace: bool  # stack traces in its log are expected: a disk failed, or libfaketime breaks sleep
+    paused_pids: set[int]  # services that a fault paused, so that the node may kill them as hanging
     lives: int  # number of starts
     began: float  # monotonic time of the last start
     starts: Starts  # refused ones
@@ -280,6 +292,7 @@ def _members(
         member = Member(product, name, directory, ports[number], ports[size + number], arguments)
         member.plain, member.busy, member.stopped_by, member.troubles = product, asyncio.Lock(), [], []
         member.disk, member.lives, member.may_trace, member.starts = None, 0, False, Starts()
+        member.paused_pids = set()
         members.append(member)
     return members
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import random
 import signal
+from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 
@@ -15,6 +17,15 @@ from harness.chaos.faults import NotNow, anyone_free, fault, several, victim
 from harness.cluster import SERVICES, Service, service_pids
 
 KILLS_MAX = 3  # of one service in a row: it may still be starting
+RESTARTED_WITHIN_S = 40.0  # a node restarts a paused service after about 16 s; faults this long occur alone
+HANG_KILL = "service hangs; killing it"
+
+
+def unexplained_kills(node: Member) -> Iterator[str]:
+    """The log lines in which the node killed a service that no fault had paused alone."""
+    for line in node.log_path.read_text(errors="replace").splitlines():
+        if HANG_KILL in line and json.loads(line[line.index("{") :])["pid"] not in node.paused_pids:
+            yield line
 
 
 def _signal(pids: list[int], number: int) -> None:
@@ -35,7 +46,11 @@ async def kill_service(service: Service, field: Battlefield, dice: random.Random
 
 async def pause_service(service: Service, field: Battlefield, dice: random.Random, seconds: float) -> None:
     node = await victim(field, dice)
-    await _pause(field, node, service_pids(node, service), service, seconds)
+    pids = service_pids(node, service)
+    node.paused_pids.update(pids)
+    await _pause(field, node, pids, service, seconds)
+    if seconds >= RESTARTED_WITHIN_S and set(pids) & set(processes.marked(node.mark)):
+        field.late(f"{service} of {node.name} stood still for {seconds:.0f} s and was not restarted")
 
 
 async def _pause(field: Battlefield, node: Member, pids: list[int], what: str, seconds: float) -> None:

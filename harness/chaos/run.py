@@ -323,6 +323,8 @@ def _judge_failures(ground: Battlefield, clients: Clients) -> None:
     for text, count in clients.crowd.unexpected.items():
         ground.finding(f"{count} times an answer that nobody expects: {text}")
     for node in ground.nodes:
+        for line in of_processes.unexplained_kills(node):
+            ground.finding(f"{node.name} killed a service that no fault had paused: {line}")
         for line in node.log_path.read_text(errors="replace").splitlines():
             if TRACE in line:
                 (ground.note if node.may_trace else ground.finding)(f"log of {node.name}: {line[:TRACE_CHARACTERS]}")
