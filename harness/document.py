@@ -34,6 +34,7 @@ PROGRAMS: Final = {
 READY: Final = "ready to serve client requests"
 READY_WITHIN_S: Final = 90.0
 BLOCK_S_MAX: Final = 300
+PLAIN_FRAMES: Final = str.maketrans("│─┌┬┐├┼┤└┴┘", "|-+++++++++")  # etcdctl 3.7 draws its tables with boxes
 
 
 @dataclass(frozen=True)
@@ -196,4 +197,4 @@ def shell(directory: Path, environment: dict[str, str] | None = None) -> Iterato
 def is_shown(said: str, text: str) -> bool:
     """Whether the output matches the documented text, where `…` stands for any text within a line."""
     pattern = r"[^\n]*".join(map(re.escape, text.rstrip().split("…")))
-    return re.fullmatch(pattern, said.rstrip()) is not None
+    return re.fullmatch(pattern, said.rstrip().translate(PLAIN_FRAMES)) is not None

@@ -15,7 +15,7 @@ from harness.document import ROOT, Shell
 pytestmark = pytest.mark.skipif(
     not etcdctls() or shutil.which("curl") is None, reason="etcdctl or curl is not installed"
 )
-ENDPOINT = "export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=127.0.0.1:2379\n"
+ENDPOINT = "export ETCDCTL_ENDPOINTS=127.0.0.1:2379\n"
 
 
 def indented(path: Path, heading: str) -> list[str]:
