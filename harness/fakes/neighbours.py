@@ -13,6 +13,7 @@ from quorate.consensus.frames import PeerMessage
 from quorate.consensus.membership import Membership
 from quorate.wire.messages import (
     APPLIED,
+    CHUNK,
     CLUSTER_CALL,
     CLUSTER_REPLY,
     DIRECT,
@@ -169,6 +170,7 @@ class FakeApi(Neighbour):
         self.refusals: list[tuple[int, int]] = []  # (chunk, error id)
         self.replies: dict[int, tuple[int, bytes]] = {}
         self.stats: list[bytes] = []
+        self._writes: dict[bytes, bytes] = {}  # chunks by their header; their clients wait for ever
         self._chunk = 0
         self._call = 0
         super().__init__(run_directory, Address(Part.API, number))
@@ -185,13 +187,18 @@ class FakeApi(Neighbour):
                 self.replies[number] = (error_id, body[CLUSTER_REPLY.size :])
             case Kind.STATS:
                 self.stats.append(body)
+            case Kind.WANTED:
+                channel.send(Kind.WANTED, self._writes[body])
+                self.flush()
             case _:
                 super().take(channel, message)
 
     def _send_chunk(self, kind: Kind, op: Op, bodies: tuple[bytes, ...]) -> int:
         self._chunk += 1
         origin = Origin(1, self.endpoint.incarnation, self.endpoint.address.number)
-        self.channel.send(kind, pack_chunk(origin, self._chunk, [pack_command(op, body) for body in bodies]))
+        chunk = pack_chunk(origin, self._chunk, [pack_command(op, body) for body in bodies])
+        self._writes[chunk[: CHUNK.size]] = chunk
+        self.channel.send(kind, chunk)
         self.flush()
         return self._chunk
 

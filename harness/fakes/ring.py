@@ -53,6 +53,9 @@ class FakeRing:
         self.backup: bytes | None = None  # the stream that storage sends for a snapshot; None: it refuses
         self.seen: list[tuple[int, int]] = []  # (message kind, op) of each command that reached storage
         self.chunks: list[int] = []  # number of commands in each chunk that reached storage
+        self.proposed: list[bytes] = []  # chunks of writes that arrived while consensus was silent
+        self.cluster_ops: list[int] = []  # of the calls that reached consensus
+        self.wanted: list[bytes] = []  # the answers to `ask_wanted`
         self._held: list[tuple[Chunk, list[bytes]]] = []
         self._unapplied: list[bytes] = []  # ordered while storage was down
         self._consensus: Endpoint | None = None
@@ -103,6 +106,17 @@ class FakeRing:
         for channel in self._storage.channels.values():
             channel.send(Kind.DIRECT, b"\1" if are_permitted else b"\0")
         self._storage.flush()
+
+    def ask_wanted(self, chunk: bytes) -> None:
+        """Ask the workers which commands of a chunk are still awaited."""
+        assert self._consensus is not None
+        for channel in self._consensus.channels.values():
+            channel.send(Kind.WANTED, chunk[: messages.CHUNK.size])
+        self._consensus.flush()
+
+    def commit(self, chunk: bytes) -> None:
+        """Pass a chunk of writes to storage."""
+        self._apply(Kind.PROPOSE, chunk)
 
     def release(self) -> None:
         """Send the held answers."""
@@ -171,7 +185,11 @@ class FakeRing:
         if kind == Kind.CLUSTER_CALL:
             self._reply(channel, body)
             return
+        if kind == Kind.WANTED:
+            self.wanted.append(body)
+            return
         if self.is_silent:
+            self.proposed += [body] * (kind == Kind.PROPOSE)
             return
         if self.refuse is not None:
             for chunk in messages.chunks_of(body):
@@ -184,6 +202,7 @@ class FakeRing:
 
     def _reply(self, channel: Channel, body: bytes) -> None:
         number, op = messages.CLUSTER_CALL.unpack_from(body)
+        self.cluster_ops.append(op)
         answer: Message
         if op == ClusterOp.STATUS:
             answer = rpc_pb2.StatusResponse(

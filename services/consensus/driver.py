@@ -26,7 +26,7 @@ from quorate.consensus.known_members import KnownMembers
 from quorate.consensus.membership import Member, Membership, Meta
 from quorate.consensus.meta import MetaFiles
 from quorate.consensus.neighbours import Network, Parts, SnapshotCourier, Times
-from quorate.consensus.proposals import Proposals, Waiting
+from quorate.consensus.proposals import Proposals
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal
 from quorate.consensus.raft.messages import Role as RaftRole
@@ -79,7 +79,7 @@ class Driver:
         self.known_level = levels.KNOWN
         self.times = times
         self.first_number = endpoint.incarnation << 32  # no answer to an earlier run matches a request of this one
-        self.proposals = Proposals(times.request_s, self.first_number)
+        self.proposals = Proposals(times.request_s, self.first_number, self._propose)
         self.reads = Reads(times.request_s)
         self.distrust = Distrust(meta.member_id, endpoint.incarnation)
         self.slow_ticks = 0
@@ -191,27 +191,28 @@ class Driver:
         if self.failure.done():
             return
         try:
-            self._receive()
-            self._work()
+            now = system.clock.monotonic()
+            self._receive(now)
+            self._work(now)
         except Exception as error:  # `__main__` ends the process for any exception
             self._fail(error)
             return
         if self._endpoint.has_more:
             self.schedule()
 
-    def _receive(self) -> None:
+    def _receive(self, now: float) -> None:
         """Receive the input of one turn."""
         stream = self.stream
         meetings = stream.meetings
         batches = self._endpoint.receive(FRAMES_MAX)
         is_late = stream.meetings != meetings  # storage restarted meanwhile: its messages are old
-        now = system.clock.monotonic()
         for channel, arrived in batches:
             for kind, body in arrived:
                 if self.distrust.finding and kind in (Kind.PROPOSE, Kind.READ):
-                    self.proposals.refuse(Waiting(channel, body, now), errors.CORRUPT)
+                    self.proposals.refuse(channel, body, errors.CORRUPT)
                 elif kind == Kind.PROPOSE:
-                    self.proposals.add(channel, body, now)
+                    add = self.proposals.add_of_storage if channel is stream.channel else self.proposals.add
+                    add(channel, body, now)
                 elif kind == Kind.READ:
                     self.reads.add(channel, body, now)
                 elif kind == Kind.APPLIED:
@@ -225,10 +226,10 @@ class Driver:
             for message in inbox:
                 take(message)
 
-    def _work(self) -> None:
+    def _work(self, now: float) -> None:
         core = self.core
         if self.room.has_room and not self.is_overloaded:
-            self.proposals.propose_open(self._propose, self._term_at_risk())
+            self.proposals.propose_open(core.term, now, self._is_sole_voter())
         else:
             self.proposals.refuse_open(errors.TOO_MANY_REQUESTS if self.room.has_room else errors.NO_SPACE)
         self.reads.ask(core.read_index)
@@ -245,9 +246,13 @@ class Driver:
             self._flush_due = True
             self._loop.call_later(FLUSH_RETRY_S, self._flush_again)
 
-    def _term_at_risk(self) -> int:
-        """The current term if another member may end it, else 0."""
-        return self.core.term if len(self.core.conf_state.voters) > 1 or self.core.role is not RaftRole.LEADER else 0
+    def _is_sole_voter(self) -> bool:
+        """Whether this member leads, and no other member can end its term."""
+        return len(self.core.conf_state.voters) == 1 and self.core.role is RaftRole.LEADER
+
+    def _propose_held(self) -> None:
+        if self.proposals.waiting and self.core.leader_id != NOBODY:
+            self.proposals.propose_held(self.core.term, system.clock.monotonic(), self._is_sole_voter())
 
     def _flush_again(self) -> None:
         """Repeat a turn after a socket was full. At most one such turn is scheduled at a time."""
@@ -261,6 +266,8 @@ class Driver:
 
     def _take_rare(self, channel: Channel, kind: int, body: bytes) -> None:
         match kind:
+            case Kind.WANTED:
+                self.proposals.renew(body, system.clock.monotonic())
             case Kind.CLUSTER_CALL:
                 self.parts.take_call(channel, body)
             case Kind.STATS_READ:
@@ -304,8 +311,8 @@ class Driver:
                         self._apply(entry)
                 self.seen_index = committed[-1].index
             self.stream.hand(committed)
-            if self.proposals.settle(committed):
-                self.proposals.propose_held(self._propose, self._term_at_risk())
+            self.proposals.settle(committed)
+            self._propose_held()
         if ready.read_states:
             self._read_quorum.confirmed(self.core.confirmed_read_seq, self.core.progress())
         for ctx, index in ready.read_states:
@@ -317,7 +324,7 @@ class Driver:
         for number in ready.snapshot_peers:
             self.courier.send(number)
         if ready.soft_state is not None and ready.soft_state.leader_id != NOBODY:
-            self.proposals.propose_held(self._propose, self._term_at_risk())
+            self._propose_held()
             self.reads.ask(self.core.read_index)
 
     # --- neighbours ---
@@ -429,8 +436,9 @@ class Driver:
         if self.failure.done():
             return
         try:
-            self._pass_time(system.clock.monotonic())
-            self._work()
+            now = system.clock.monotonic()
+            self._pass_time(now)
+            self._work(now)
         except Exception as error:  # as in `turn`
             self._fail(error)
 
@@ -447,8 +455,7 @@ class Driver:
         self.wal.settle(self._hard_state)
         self.proposals.expire(now)
         self.reads.expire(now)
-        if self.core.leader_id != NOBODY:
-            self.proposals.propose_held(self._propose, self._term_at_risk())
+        self._propose_held()
         stream = self.stream
         self._retention.trim_cache(stream.applied_index)
         stream.recall_commit()

@@ -1,28 +1,49 @@
 """Client commands on their way into the log. The chunks of a turn become one entry; refusals go back to the sender.
 
-Only the header of a chunk is read here, to find the receiver of a refusal and to recognise an entry. Without a leader
-chunks wait, as the requests of etcd's clients do, with limits on time and bytes.
+Only the header of a chunk is read here. Without a leader chunks wait, as the requests of etcd's clients do, with limits
+on time and bytes.
 
 An entry is remembered until it is committed. If its leader fails, the next leader's log decides. Entries in the log are
 ordered by term, and only the leader of the term in which an entry was proposed accepts it. So once an entry of a later
-term is committed, an older one that was not committed before it never will be. It is proposed again, and its clients
-only wait longer.
+term is committed, an older one that was not committed before it never will be. It can be proposed again.
+
+A client that gave up may have written a newer value since. Three rules keep its old write from replacing that value:
+
+1. A chunk that had to wait is proposed only right after its api worker has said which commands are still wanted.
+2. Chunks are proposed in the order of their arrival, and none while an entry of an earlier term is undecided.
+3. A chunk is refused once a newer one of this member may be committed.
+
+Storage has no client to ask. Its decision to expire a lease holds in one term only, and its chunk names that term.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from bisect import insort
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from math import inf
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from quorate.consensus.raft.messages import Entry, Refusal
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
-from quorate.wire.messages import CHUNK, CHUNK_BYTES_MAX, COMMANDS_MAX, REFUSE, Kind
+from quorate.wire.messages import (
+    CHUNK,
+    CHUNK_BYTES_MAX,
+    COMMANDS_MAX,
+    PROMPT_S,
+    REFUSE,
+    STORAGE_WORKER,
+    TERM_BITS,
+    Kind,
+    term_mark,
+)
 from quorate.wire.sockets import Channel
 
 HELD_BYTES_MAX: Final = 64 * 1024 * 1024
 SENT_BYTES_MAX: Final = 16 * 1024 * 1024  # beyond this the oldest entries are forgotten: their fate stays unknown
+ANSWER_S: Final = 2.0  # for an api worker to say what is wanted; a hung worker must not hold up the other senders
 
 # Proposes an entry under a reference. None means that the entry is on its way.
 Propose = Callable[[bytes, int], Refusal | None]
@@ -30,12 +51,21 @@ Propose = Callable[[bytes, int], Refusal | None]
 _WAITS: Final = (Refusal.NO_LEADER, Refusal.TRANSFERRING, Refusal.NOT_LEADER)
 
 
-class Waiting(NamedTuple):
-    """A chunk and its sender."""
+@dataclass(slots=True)
+class Waiting:
+    """A chunk and its sender. Times are monotonic seconds."""
 
     channel: Channel
     body: bytes
-    deadline: float  # monotonic seconds; the client does not wait longer
+    order: int  # of arrival
+    deadline: float  # no client waits longer
+    wanted_at: float  # when the sender last vouched for the commands; -inf after they were proposed
+    asked_at: float = inf  # of the open question to the sender
+
+    @property
+    def name(self) -> tuple[int, int, int]:
+        """Worker, incarnation and chunk number."""
+        return _name_of(self.body)
 
 
 class Sent(NamedTuple):
@@ -49,20 +79,25 @@ class Sent(NamedTuple):
 class Proposals:
     """The next batch, chunks that wait for a leader, and entries that may still be refused or lost."""
 
-    def __init__(self, timeout_s: float, first_ref: int) -> None:
+    def __init__(self, timeout_s: float, first_ref: int, propose: Propose) -> None:
         """References start at `first_ref`, because a refusal may arrive after a restart of this member."""
         self.failed = 0  # chunks refused or timed out
         self.proposed = 0  # entries
         self.repeated = 0  # entries that were lost with their leader
         self._timeout_s = timeout_s
+        self._propose = propose
+        self._arrivals = 0
         self._open: list[Waiting] = []
-        self._held: deque[Waiting] = deque()
+        self._held: list[Waiting] = []  # in the order of arrival
         self._held_bytes = 0
+        self._asked: dict[tuple[int, int, int], Waiting] = {}  # held chunks with an open question, by name
+        self._is_due = False  # the next turn takes the way of the held chunks
         self._ref = first_ref
         self._sent: dict[bytes, Sent] = {}  # by the header of the first chunk, oldest first
         self._sent_bytes = 0
         self._headers: dict[int, bytes] = {}  # of the sent entries, by reference
         self._settled = -1  # index of the last committed entry seen here
+        self._final_order = 0  # of the newest chunk that is committed, or whose fate stays unknown
 
     @property
     def waiting(self) -> int:
@@ -70,138 +105,216 @@ class Proposals:
         return len(self._held)
 
     def add(self, channel: Channel, body: bytes, now: float) -> None:
-        """Add a chunk to the next entry."""
-        self._open.append(Waiting(channel, body, now + self._timeout_s))
+        """Add a chunk of an api worker to the next entry."""
+        self._arrivals += 1
+        self._open.append(Waiting(channel, body, self._arrivals, now + self._timeout_s, now))
 
-    def propose_open(self, propose: Propose, term: int) -> None:
-        """Propose the chunks received since the last call. They are remembered under this term, unless it is 0."""
-        if self._held:
-            for waiting in self._open:
-                self._hold(waiting)
-            self._open = []
+    def add_of_storage(self, channel: Channel, body: bytes, now: float) -> None:
+        """Add a chunk of storage. It passes the checks of the held chunks before it is proposed."""
+        self.add(channel, body, now)
+        self._is_due = True
+
+    def renew(self, body: bytes, now: float) -> None:
+        """An api worker answered with the commands of a chunk that are still wanted."""
+        waiting = self._asked.pop(_name_of(body), None)
+        if waiting is None:
             return
-        if self._open:
-            chunks, self._open = self._open, []
-            self._propose(chunks, propose, term)
+        self._is_due = True
+        self._held_bytes += len(body) - len(waiting.body)
+        waiting.body, waiting.wanted_at, waiting.asked_at = body, now, inf
 
-    def propose_held(self, propose: Propose, term: int) -> None:
-        """Propose all chunks that waited for a leader, in their order."""
-        if self._held:
-            chunks = list(self._held)
-            self._held.clear()
-            self._held_bytes = 0
-            self._propose(chunks, propose, term)
+    def propose_open(self, term: int, now: float, is_sole_voter: bool) -> None:
+        """Propose the chunks received since the last call. A leader that is the sole voter cannot lose an entry."""
+        chunks = self._open
+        if chunks:
+            self._open = []
+            if self._held or self._is_due or self._is_after(term):
+                self._hold(chunks)
+            else:
+                self._propose_all(chunks, term, is_sole_voter)
+        if self._is_due:
+            self.propose_held(term, now, is_sole_voter)
+
+    def propose_held(self, term: int, now: float, is_sole_voter: bool) -> None:
+        """Propose the chunks that waited, as far as the rules allow."""
+        self._is_due = False
+        if not self._held or self._is_after(term):
+            return
+        self._release(lambda waiting: self._drops(waiting, term))
+        held = self._held
+        if not held or (self._sent and next(reversed(self._sent.values())).chunks[0].order > held[0].order):
+            return  # a newer entry is on its way, and its fate decides
+        ready = len(held)
+        for position, waiting in enumerate(held):
+            if now - waiting.wanted_at > PROMPT_S and waiting.name[0] != STORAGE_WORKER:
+                ready = min(ready, position)
+                self._ask(waiting, now)
+        if ready:
+            chunks, self._held = held[:ready], held[ready:]
+            self._held_bytes -= _size(chunks)
+            self._propose_all(chunks, term, is_sole_voter)
 
     def refused(self, ref: int, refusal: Refusal) -> None:
         """The leader refused the entry forwarded under `ref`."""
         header = self._headers.get(ref)
         if header is not None:
-            for waiting in self._forget(header):
-                self._turn_down(waiting, refusal)
+            self._turn_down(self._withdraw(header), refusal)
 
-    def settle(self, committed: Sequence[Entry]) -> bool:
-        """Forget the entries that are committed, and hold those that were lost with their leader for the next one.
-
-        Returns whether there were such entries.
-        """
-        lost = False
+    def settle(self, committed: Sequence[Entry]) -> None:
+        """Forget the entries that are committed, and hold those that were lost with their leader for the next one."""
         last = committed[-1]
         if self._sent:
             if committed[0].index > self._settled + 1:  # an image replaced the entries between
-                self._forget_all()
+                for header in list(self._sent):
+                    self._finish(header)
             elif last.index > self._settled:
                 for entry in committed:
-                    if self._is_after(entry.term):
-                        self._recover(entry.term)
-                        lost = True
+                    while self._is_after(entry.term):
+                        self.repeated += 1
+                        self._hold(self._withdraw(next(iter(self._sent))))
                     header = entry.payload[: CHUNK.size]
                     if header in self._sent:
-                        self._forget(header)
+                        self._finish(header)
         self._settled = max(self._settled, last.index)
-        return lost
 
     def expire(self, now: float) -> None:
         """Drop chunks that have timed out. Those that wait for a leader are refused."""
-        while self._held and self._held[0].deadline < now:
-            waiting = self._held.popleft()
-            self._held_bytes -= len(waiting.body)
-            self.refuse(waiting, errors.TIMEOUT)
+
+        def is_late(waiting: Waiting) -> bool:
+            if waiting.deadline >= now and waiting.asked_at + ANSWER_S >= now:
+                return False
+            self.refuse(waiting.channel, waiting.body, errors.TIMEOUT)
+            return True
+
+        self._release(is_late)
         for header in [header for header, sent in self._sent.items() if sent.chunks[0].deadline < now]:
-            self._forget(header)
+            self._finish(header)
 
     def refuse_open(self, error: EtcdError) -> None:
         """Refuse the chunks received since the last call."""
         for waiting in self._open:
-            self.refuse(waiting, error)
+            self.refuse(waiting.channel, waiting.body, error)
         self._open = []
 
-    def refuse(self, waiting: Waiting, error: EtcdError) -> None:
-        """Report to the api worker that the whole chunk is refused."""
+    def refuse(self, channel: Channel, body: bytes, error: EtcdError) -> None:
+        """Report to the sender that the whole chunk is refused."""
         self.failed += 1
-        _, incarnation, _, _, number, _ = CHUNK.unpack_from(waiting.body)
-        waiting.channel.send(Kind.REFUSE, REFUSE.pack(number, incarnation, error.id))
+        _, incarnation, number = _name_of(body)
+        channel.send(Kind.REFUSE, REFUSE.pack(number, incarnation, error.id))
 
-    def _propose(self, chunks: list[Waiting], propose: Propose, term: int) -> None:
-        start = commands = size = 0
-        for end, waiting in enumerate(chunks):
-            body = waiting.body
-            count = CHUNK.unpack_from(body)[3]
-            if end > start and (commands + count > COMMANDS_MAX or size + len(body) > CHUNK_BYTES_MAX):
-                self._propose_entry(chunks[start:end], propose, term)
-                start, commands, size = end, 0, 0
-            commands += count
-            size += len(body)
-        self._propose_entry(chunks[start:], propose, term)
+    # --- chunks that wait ---
 
-    def _propose_entry(self, chunks: list[Waiting], propose: Propose, term: int) -> None:
+    def _hold(self, chunks: list[Waiting]) -> None:
+        for waiting in chunks:
+            if self._held_bytes + len(waiting.body) > HELD_BYTES_MAX:
+                self.refuse(waiting.channel, waiting.body, errors.TOO_MANY_REQUESTS)
+            else:
+                insort(self._held, waiting, key=attrgetter("order"))
+                self._held_bytes += len(waiting.body)
+
+    def _release(self, is_over: Callable[[Waiting], bool]) -> None:
+        kept = []
+        for waiting in self._held:
+            if is_over(waiting):
+                self._held_bytes -= len(waiting.body)
+                self._asked.pop(waiting.name, None)
+            else:
+                kept.append(waiting)
+        self._held = kept
+
+    def _drops(self, waiting: Waiting, term: int) -> bool:
+        """Whether a held chunk must never be proposed. A sender that waits for it gets a refusal."""
+        _, _, worker, commands, number, _ = CHUNK.unpack_from(waiting.body)
+        is_outdated = worker == STORAGE_WORKER and number & TERM_BITS not in (0, term_mark(term))
+        if is_outdated or waiting.order < self._final_order:
+            self.refuse(waiting.channel, waiting.body, errors.TIMEOUT_DUE_TO_LEADER_FAIL)
+            return True
+        return not commands
+
+    def _ask(self, waiting: Waiting, now: float) -> None:
+        if waiting.asked_at == inf:
+            waiting.asked_at = now
+            self._asked[waiting.name] = waiting
+            waiting.channel.send(Kind.WANTED, waiting.body[: CHUNK.size])
+
+    # --- entries on their way ---
+
+    def _propose_all(self, chunks: list[Waiting], term: int, is_sole_voter: bool) -> None:
+        """Propose the chunks in entries of limited size. After a refusal, the rest shares it."""
+        start = 0
+        while start < len(chunks):
+            end = _entry_end(chunks, start)
+            refusal = self._propose_entry(chunks[start:end], term, is_sole_voter)
+            if refusal is not None:
+                self._turn_down(chunks[start:], refusal)
+                return
+            start = end
+
+    def _propose_entry(self, chunks: list[Waiting], term: int, is_sole_voter: bool) -> Refusal | None:
         payload = chunks[0].body if len(chunks) == 1 else b"".join([waiting.body for waiting in chunks])
         self._ref += 1
-        refusal = propose(payload, self._ref)
+        refusal = self._propose(payload, self._ref)
         if refusal is not None:
-            for waiting in chunks:
-                self._turn_down(waiting, refusal)
-            return
+            return refusal
         self.proposed += 1
-        if term:
-            header = payload[: CHUNK.size]
-            self._sent[header] = Sent(term, self._ref, chunks)
-            self._headers[self._ref] = header
-            self._sent_bytes += len(payload)
-            while self._sent_bytes > SENT_BYTES_MAX:
-                self._forget(next(iter(self._sent)))
+        if is_sole_voter:
+            self._final_order = chunks[-1].order
+            return None
+        header = payload[: CHUNK.size]
+        self._sent[header] = Sent(term, self._ref, chunks)
+        self._headers[self._ref] = header
+        self._sent_bytes += len(payload)
+        while self._sent_bytes > SENT_BYTES_MAX:
+            self._finish(next(iter(self._sent)))
+        return None
 
     def _is_after(self, term: int) -> bool:
-        """Whether entries of earlier terms than this one are remembered. The oldest has the lowest term."""
+        """Whether entries of earlier terms than this one are undecided. The oldest has the lowest term."""
         for sent in self._sent.values():
             return sent.term < term
         return False
 
-    def _recover(self, term: int) -> None:
-        for header in [header for header, sent in self._sent.items() if sent.term < term]:
-            self.repeated += 1
-            for waiting in self._forget(header):
-                self._hold(waiting)
+    def _finish(self, header: bytes) -> None:
+        """Forget an entry that is committed, or may be."""
+        self._final_order = max(self._final_order, self._forget(header)[-1].order)
+
+    def _withdraw(self, header: bytes) -> list[Waiting]:
+        """Forget an entry that will never be committed, and return its chunks."""
+        chunks = self._forget(header)
+        for waiting in chunks:
+            waiting.wanted_at = -inf
+        return chunks
 
     def _forget(self, header: bytes) -> list[Waiting]:
         sent = self._sent.pop(header)
         del self._headers[sent.ref]
-        self._sent_bytes -= sum([len(waiting.body) for waiting in sent.chunks])
+        self._sent_bytes -= _size(sent.chunks)
         return sent.chunks
 
-    def _forget_all(self) -> None:
-        self._sent.clear()
-        self._headers.clear()
-        self._sent_bytes = 0
-
-    def _turn_down(self, waiting: Waiting, refusal: Refusal) -> None:
+    def _turn_down(self, chunks: list[Waiting], refusal: Refusal) -> None:
         if refusal in _WAITS:
-            self._hold(waiting)
-        else:
-            self.refuse(waiting, errors.TOO_MANY_REQUESTS)
-
-    def _hold(self, waiting: Waiting) -> None:
-        if self._held_bytes + len(waiting.body) > HELD_BYTES_MAX:
-            self.refuse(waiting, errors.TOO_MANY_REQUESTS)
+            self._hold(chunks)
             return
-        self._held.append(waiting)
-        self._held_bytes += len(waiting.body)
+        for waiting in chunks:
+            self.refuse(waiting.channel, waiting.body, errors.TOO_MANY_REQUESTS)
+
+
+def _name_of(chunk: bytes) -> tuple[int, int, int]:
+    _, incarnation, worker, _, number, _ = CHUNK.unpack_from(chunk)
+    return worker, incarnation, number
+
+
+def _size(chunks: list[Waiting]) -> int:
+    return sum([len(waiting.body) for waiting in chunks])
+
+
+def _entry_end(chunks: list[Waiting], start: int) -> int:
+    """The end of the longest run from `start` that keeps the limits of a chunk. The first one always fits."""
+    commands = size = 0
+    for end in range(start, len(chunks)):
+        body = chunks[end].body
+        commands += CHUNK.unpack_from(body)[3]
+        size += len(body)
+        if end > start and (commands > COMMANDS_MAX or size > CHUNK_BYTES_MAX):
+            return end
+    return len(chunks)

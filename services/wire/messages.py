@@ -6,6 +6,7 @@ last column says how the neighbours recover.
 | message       | from → to                        | when lost                                                         |
 |---------------|----------------------------------|-------------------------------------------------------------------|
 | PROPOSE       | api, storage → consensus         | the caller times out; never sent again: its outcome is unknown    |
+| WANTED        | consensus → api → consensus      | consensus refuses the chunk after two seconds                     |
 | READ          | api → consensus → storage        | api retries: reads change nothing                                 |
 | LOCAL         | api, consensus → storage         | api retries; on the peer port the remote caller retries           |
 | START         | consensus → storage              | sent after every hello of storage                                 |
@@ -89,6 +90,7 @@ class Kind(IntEnum):
     DIRECT = 27  # Direct: whether linearizable reads may skip consensus; to api one byte
     DIRECT_READ = 28  # a chunk of linearizable reads; if refused, storage returns its number: ask consensus
     RESULT_PART = 29  # ResultPart: a piece of a large answer, so that small ones need not wait for all of it
+    WANTED = 32  # to api the header of a chunk that had to wait; back the chunk without its abandoned commands
 
 
 class EntryKind(IntEnum):
@@ -173,6 +175,7 @@ STORAGE_WORKER: Final = 0xFFFF  # the worker number of proposals by storage
 CONSENSUS_WORKER: Final = 0xFFFE  # the worker number of requests by consensus
 COMMANDS_MAX: Final = 512  # per chunk: keeps the batch that Raft replicates as a unit small compared with an fsync
 CHUNK_BYTES_MAX: Final = 256 * 1024  # a chunk is closed above this size; only a single large request may exceed it
+PROMPT_S: Final = 0.05  # a write that was held for longer goes on only if its client still waits
 
 
 class Origin(NamedTuple):
@@ -190,6 +193,14 @@ class Chunk(NamedTuple):
     number: int  # counts per worker incarnation; identifies the answer
     size: int  # commands
     commands: bytes
+
+
+TERM_BITS: Final = 0xFFFFFFFF << 32  # of the number of a chunk that storage proposes; see `term_mark`
+
+
+def term_mark(term: int) -> int:
+    """The bits in the number of a chunk of storage that allow it to be proposed only in this term. 0: in any term."""
+    return term << 32 & TERM_BITS
 
 
 def pack_command(op: int, body: bytes, identity: bytes = b"") -> bytes:
@@ -293,10 +304,12 @@ ENTRY: Final = Struct("<QQB")  # log index, term, EntryKind; the payload follows
 START: Final = Struct("<QQQQ")  # cluster id, member id, log index of the first ENTRY that follows, current commit index
 # If the hello had a STORAGE_LINEAGE, the cluster version before the first ENTRY follows START, as UTF-8.
 APPLIED: Final = Struct("<QQ")  # applied index, durable applied index (committed to the database and synced)
+APPLIED_AGAIN_S: Final = 0.45  # an unchanged position is repeated in the first turn after this time, as a sign of life
 # durable applied index: earlier entries can be dropped; whether the database replaces a damaged one
 STORAGE_HELLO: Final = Struct("<QB")
 STORAGE_PLACE: Final = Struct("<QQ")  # follows it: applied index and its term; older versions of storage omit them
 STORAGE_LINEAGE: Final = Struct("<QQQ")  # follows the place: wire.lineage.Lineage; omitted up to version 0.2.0
+STORAGE_PID: Final = Struct("<I")  # follows the lineage: the process, whose processor time shows that it is busy
 SPACE: Final = Struct("<q")  # bytes that fit under the quota, negative when it is used up; UNBOUNDED without one
 UNBOUNDED: Final = (1 << 63) - 1
 ROLE: Final = Struct(

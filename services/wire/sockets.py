@@ -160,7 +160,7 @@ class Channel:
     def gone(self) -> bool:
         """Whether this incarnation of the neighbour has ended, so that messages are lost. Needs `watch_for_loss`."""
         if self._outlet is not None and self._outlet.is_open:
-            return self._outlet.is_lost
+            return self._is_gone or self._outlet.is_lost  # the handshake may be read after the neighbour ended
         if not self._is_gone and self._monitor is not None and int(self._monitor.get(zmq.EVENTS)) & zmq.POLLIN:
             self._is_gone = True
         return self._is_gone

@@ -48,6 +48,10 @@ class Exchange:
     def disconnect(self) -> None:
         self._to_app.put_nowait({"type": "http.disconnect"})
 
+    def abort(self) -> None:
+        """Cancel the application, as the port does when the client of a POST disconnects."""
+        self._task.cancel()
+
     async def next(self) -> Message:
         return await within(self._from_app.get())
 

@@ -201,9 +201,8 @@ def test_a_waiting_lock_is_cancelled_with_its_client() -> None:
         exchange = Exchange(gateway(calls), "/v3/lock/lock")
         exchange.send(b'{"name":"Zm9v"}', more=False)
         await until(lambda: calls.seen)
-        exchange.disconnect()
-        with pytest.raises(Disconnected):
-            await exchange.end()
+        exchange.abort()
+        await until(lambda: calls.cancelled)
         assert calls.cancelled == ["/v3lockpb.Lock/Lock"]
 
     asyncio.run(run())

@@ -31,9 +31,9 @@ class Listener:
         return found
 
 
-def chunk(number: int, commands: int = 1, size: int = 1) -> bytes:
+def chunk(number: int, commands: int = 1, size: int = 1, worker: int = 0) -> bytes:
     """A chunk with this many commands of this size."""
-    return pack_chunk(Origin(1, 5, 0), number, [pack_command(Op.PUT, b"x" * size)] * commands)
+    return pack_chunk(Origin(1, 5, worker), number, [pack_command(Op.PUT, b"x" * size)] * commands)
 
 
 def numbers(payload: bytes) -> list[int]:

@@ -179,7 +179,7 @@ class Calls:
         """Start a unary call once its caller is identified. Raises CallFailed and DecodeError as routes do."""
         if self.callers.recognize(context):
             return route.start(body, context, done, expires_at)
-        waiting = _Waiting()
+        waiting = Deferred()
 
         def go_on(code: int, message: str) -> None:
             if waiting.is_cancelled:
@@ -188,7 +188,7 @@ class Calls:
                 done(code, message, b"")
                 return
             try:
-                waiting.cancel_call = route.start(body, context, done, expires_at)
+                waiting.start(lambda: route.start(body, context, done, expires_at))
             except Exception as reason:  # as in `start`
                 done(*faults.outcome(reason), b"")
 
@@ -301,17 +301,21 @@ class Calls:
             raise CallFailed(errors.NO_LEADER)
 
 
-class _Waiting:
-    """A call that waits for its caller to be identified."""
+class Deferred:
+    """A call that starts after a check, such as that of its caller. It can be cancelled before and after its start."""
 
     def __init__(self) -> None:
         self.is_cancelled = False
-        self.cancel_call: Cancel | None = None  # set once the call has started
+        self._cancel_call: Cancel | None = None  # set once the call has started
+
+    def start(self, call: Callable[[], Cancel | None]) -> None:
+        if not self.is_cancelled:
+            self._cancel_call = call()
 
     def cancel(self) -> None:
         self.is_cancelled = True
-        if self.cancel_call is not None:
-            self.cancel_call()
+        if self._cancel_call is not None:
+            self._cancel_call()
 
 
 class _Single:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 
 from quorate.api.calls.protocols import Done
+from quorate.wire import errors
+from quorate.wire.errors import EtcdError
 from quorate.wire.messages import CHUNK_BYTES_MAX, COMMANDS_MAX, Kind
 from quorate.wire.sockets import Channel
 
@@ -12,19 +15,53 @@ from quorate.wire.sockets import Channel
 class Waiting:
     """One chunk and the callbacks for its answers. A call to consensus is a chunk of one command."""
 
-    __slots__ = ("commands", "dones", "earliest", "kind", "left", "number", "packed", "parts", "sooner", "started_at")
+    __slots__ = (
+        *("abandoned", "commands", "dones", "earliest", "kind", "left"),
+        *("number", "packed", "parts", "sooner", "started_at"),
+    )
 
     def __init__(self, kind: int, number: int, started_at: float) -> None:
         self.kind = kind
         self.number = number
         self.started_at = started_at
-        self.commands: list[bytes] = []  # until the chunk is sent
+        self.commands: list[bytes] = []  # until the chunk is sent; those of writes until it is answered
         self.packed = b""  # once the chunk is sent, if it may be sent again
         self.dones: list[Done | None] = []  # None: answered
         self.left = 0  # commands without an answer
         self.sooner: dict[int, float] = {}  # position: deadline set by the client
-        self.earliest = float("inf")  # the earliest of these deadlines
+        self.earliest = inf  # the earliest of these deadlines
         self.parts: dict[int, list[memoryview]] | None = None  # position: what has arrived of a large answer
+        self.abandoned: dict[int, Done] | None = None  # callbacks of cancelled calls, by their `id`
+
+    def abandon(self, done: Done) -> None:
+        """Note that the client of a command has given up."""
+        if self.abandoned is None:
+            self.abandoned = {}
+        self.abandoned[id(done)] = done
+
+    def remove_unwanted(self, now: float) -> list[tuple[Done, EtcdError]]:
+        """Keep only the commands that a client still waits for. Returns the open callbacks of the others, each with
+        its error.
+
+        Positions change, so no answer to the chunk may be on its way.
+        """
+        commands, dones, sooner = self.commands, self.dones, self.sooner
+        self.commands, self.dones, self.sooner = [], [], {}
+        unwanted = []
+        for position, (command, done) in enumerate(zip(commands, dones, strict=True)):
+            if done is None:
+                continue
+            if self.abandoned is not None and id(done) in self.abandoned:
+                unwanted.append((done, errors.CONTEXT_CANCELED))
+            elif sooner.get(position, inf) <= now:
+                unwanted.append((done, errors.CONTEXT_DEADLINE_EXCEEDED))
+            else:
+                if position in sooner:
+                    self.sooner[len(self.dones)] = sooner[position]
+                self.commands.append(command)
+                self.dones.append(done)
+        self.left = len(self.dones)
+        return unwanted
 
 
 class Lane:

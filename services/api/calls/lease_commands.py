@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.api.calls.protocols import Done
+from quorate.api.calls.protocols import Cancel, Done
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -35,30 +35,35 @@ def identities(op: int, identity: bytes) -> tuple[bytes, ...]:
     return (ANY_CALLER,) if op == Op.LEASE_GRANT else (ANY_CALLER, identity)
 
 
-def order(ring: Ring, op: int, body: bytes, done: Done, expires_at: float | None, identity: bytes) -> None:
+def order(ring: Ring, op: int, body: bytes, done: Done, expires_at: float | None, identity: bytes) -> Cancel | None:
     """Send a lease command through the log. `done` is called once, unless this raises CallFailed like `Ring.add`."""
     first, *others = identities(op, identity)
     if not others:
-        ring.add(ring.writes, op, body, done, expires_at, first)
-        return
+        return ring.add(ring.writes, op, body, done, expires_at, first)
     pair = _Pair(done)
     ring.writes.keep_with_next(len(body))
-    ring.add(ring.writes, op, body, pair.without_keys, expires_at, first)
+    pair.cancels.append(ring.add(ring.writes, op, body, pair.without_keys, expires_at, first))
     try:
-        ring.add(ring.writes, op, body, pair.with_keys, expires_at, identity)
+        pair.cancels.append(ring.add(ring.writes, op, body, pair.with_keys, expires_at, identity))
     except CallFailed as failed:
         pair.with_keys(failed.error.code, failed.error.text, b"")
+    return pair.cancel
 
 
 class _Pair:
     """Passes on the answer to the first command, or the answer to the second if the lease has keys."""
 
-    __slots__ = ("_done", "_has_keys", "_second")
+    __slots__ = ("_done", "_has_keys", "_second", "cancels")
 
     def __init__(self, done: Done) -> None:
+        self.cancels: list[Cancel | None] = []  # of the two commands
         self._done = done
         self._has_keys = False
         self._second: Answer | None = None  # an answer that came before that of the first command
+
+    def cancel(self) -> None:
+        for cancel in filter(None, self.cancels):
+            cancel()
 
     def without_keys(self, code: int, message: str, response: bytes) -> None:
         self._has_keys = message == errors.AUTH_OLD_REVISION.text

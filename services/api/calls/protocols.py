@@ -13,7 +13,7 @@ NO_METADATA: Final[Metadata] = {}
 Done = Callable[[int, str, bytes], None]  # gRPC code, message (empty when OK), response (empty unless OK)
 DoneInParts = Callable[[int, str, bytes | list[memoryview]], None]  # the response may come in parts
 Method = TypeVar("Method", bound=Callable[..., None])
-Cancel = Callable[[], None]  # ends a call whose caller has disconnected; harmless after the call is done
+Cancel = Callable[[], None]  # ends a call whose caller has given up; harmless after the call is done
 
 
 _TAKES_PARTS: Final = "takes_parts"  # attribute of a function
@@ -38,8 +38,8 @@ class UnaryCalls(Protocol):
     ) -> Cancel | None:
         """Start a call of `method` ("/etcdserverpb.KV/Put"). `done` is called once, from the event loop.
 
-        `deadline_s` counts from now; after it the answer is DEADLINE_EXCEEDED. Calls that can wait long return a
-        function that cancels them.
+        `deadline_s` counts from now; after it the answer is DEADLINE_EXCEEDED. Writes, and calls that can wait long,
+        return a function that cancels them.
         """
 
 
@@ -111,8 +111,15 @@ async def call(
     calls: UnaryCalls, method: str, body: bytes, metadata: Metadata, deadline_s: float | None = None
 ) -> bytes:
     """Return the response of a unary call. Raises Failed. Cancelling the caller cancels the call."""
+    return await response_of(lambda done: calls.unary(method, body, metadata, done, deadline_s))
+
+
+async def response_of(start: Callable[[Done], Cancel | None]) -> bytes:
+    """Start a call and return its response. Raises Failed, and what `start` raises. Cancelling the caller cancels the
+    call.
+    """
     answer, done = awaited()
-    cancel = calls.unary(method, body, metadata, done, deadline_s)
+    cancel = start(done)
     try:
         return await answer
     except asyncio.CancelledError:

@@ -8,18 +8,22 @@ and its callbacks, in order. There is no task, timer or message object per call.
 After a neighbour restarts, reads are sent again, as they change nothing. Writes are not, because they may have been
 applied: their answer comes after the replay, or they time out. All calls time out as in etcd, after five seconds and
 two election timeouts. One sweep every tenth of a second checks all of them.
+
+A write that has to wait, here for consensus or there for a leader, goes on only if its client still waits: the call is
+neither cancelled nor past its deadline. The client may have written a newer value meanwhile.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from itertools import count
 from typing import Final
 
 from quorate.api.calls.faults import answer_error, answer_fault, answer_in_parts, answer_one
 from quorate.api.calls.lanes import Lane, Waiting
-from quorate.api.calls.protocols import Done, takes_parts
+from quorate.api.calls.protocols import Cancel, Done, takes_parts
 from quorate.node import logs
 from quorate.wire import errors, messages, system
 from quorate.wire.errors import CallFailed, EtcdError
@@ -39,6 +43,9 @@ WAITING_MAX: Final = 20_000  # unanswered commands of one worker; etcd refuses a
 UNSENT_BYTES_MAX: Final = 64 << 20  # of requests while the neighbour is not connected
 
 _pack_head: Final = messages.COMMAND.pack
+_OF_MEMBERS: Final = frozenset(
+    (ClusterOp.MEMBER_ADD, ClusterOp.MEMBER_REMOVE, ClusterOp.MEMBER_UPDATE, ClusterOp.MEMBER_PROMOTE)
+)
 _REPEATABLE: Final = frozenset((ClusterOp.MEMBER_LIST, ClusterOp.STATUS, ClusterOp.VERSION, ClusterOp.FIGURES))
 
 
@@ -74,6 +81,7 @@ class Ring:
             (Part.STORAGE, Kind.DIRECT): self._on_direct,
             (Part.STORAGE, Kind.DIRECT_READ): self._on_direct_refused,
             (Part.CONSENSUS, Kind.REFUSE): self._on_refuse,
+            (Part.CONSENSUS, Kind.WANTED): self._on_wanted,
             (Part.CONSENSUS, Kind.CLUSTER_REPLY): self._on_cluster_reply,
             (Part.CONSENSUS, Kind.ROLE): self._on_role,
         }
@@ -109,10 +117,11 @@ class Ring:
         done: Done,
         expires_at: float | None = None,
         identity: bytes = b"",
-    ) -> None:
+    ) -> Cancel | None:
         """Send one command. `expires_at` (loop time) is the client's own deadline.
 
-        Raises CallFailed when too many commands are waiting.
+        For a write, call the result when the client gives up; `done` is still called. Raises CallFailed when too many
+        commands are waiting.
         """
         if self._unanswered >= WAITING_MAX or lane.unsent_bytes > UNSENT_BYTES_MAX or lane.channel.full:
             raise CallFailed(errors.TOO_MANY_REQUESTS)
@@ -137,9 +146,10 @@ class Ring:
         if not self._flush_scheduled:
             self._flush_scheduled = True
             self._loop.call_soon(self._flush)
+        return partial(chunk.abandon, done) if lane is self.writes else None
 
-    def call(self, op: ClusterOp, body: bytes, done: Done, expires_at: float | None = None) -> None:
-        """Send a request that consensus answers itself."""
+    def call(self, op: ClusterOp, body: bytes, done: Done, expires_at: float | None = None) -> Cancel:
+        """Send a request that consensus answers itself. The result is as for a write in `add`."""
         if self._unanswered >= WAITING_MAX or self._cluster.unsent_bytes > UNSENT_BYTES_MAX:
             raise CallFailed(errors.TOO_MANY_REQUESTS)
         self._unanswered += 1
@@ -153,6 +163,7 @@ class Ring:
             self._expire(waiting, 0, expires_at)
         self._cluster.full.append(waiting)
         self.flush_soon()
+        return partial(waiting.abandon, done)
 
     def now(self) -> float:
         """The current time on the clock of `expires_at`."""
@@ -254,30 +265,69 @@ class Ring:
                 if (lane.open is not None or lane.full) and _takes(lane.channel):
                     self._send_chunks(lane, origin)
         if self._cluster.full and _takes(self.consensus):
-            for call in self._cluster.full:
-                (call.packed,) = call.commands
-                self.consensus.send(Kind.CLUSTER_CALL, call.packed)
-            self._cluster.full.clear()
-            self._cluster.unsent_bytes = 0
+            self._send_calls()
         if not self._endpoint.flush():
             self._flush_scheduled = True
             self._loop.call_later(FLUSH_RETRY_S, self._flush)
+
+    def _send_calls(self) -> None:
+        """Send the calls to consensus. A change of members waits here for a leader, where its client can give it up."""
+        lane = self._cluster
+        calls, lane.full, lane.unsent_bytes = lane.full, [], 0
+        for call in calls:
+            (command,) = call.commands
+            if not self.has_leader and messages.CLUSTER_CALL.unpack_from(command)[1] in _OF_MEMBERS:
+                lane.full.append(call)
+                lane.unsent_bytes += len(command)
+            elif self._goes_on(call):
+                call.packed = command
+                self.consensus.send(Kind.CLUSTER_CALL, command)
+
+    def _goes_on(self, unsent: Waiting) -> bool:
+        """Whether a chunk still has commands. If it had to wait, the abandoned ones are removed first."""
+        if self._loop.time() - unsent.started_at > messages.PROMPT_S:
+            self._remove_unwanted(unsent)
+        return bool(unsent.commands)
 
     def _send_chunks(self, lane: Lane, origin: messages.Origin) -> None:
         if lane.open is not None:
             lane.full.append(lane.open)
             lane.open = None
             lane.bytes = 0
-        for chunk in lane.full:
-            if lane.stamp is not None:
-                chunk.commands[0] = lane.stamp() + chunk.commands[0]
-            packed = messages.pack_chunk(origin, chunk.number, chunk.commands)
-            chunk.commands = []
-            if lane.kind != Kind.PROPOSE:
-                chunk.packed = packed
-            lane.channel.send(lane.sent_as, packed)
-        lane.full.clear()
+        chunks, lane.full = lane.full, []
         lane.unsent_bytes = 0
+        for chunk in chunks:
+            if lane is not self.writes:
+                chunk.packed = messages.pack_chunk(origin, chunk.number, chunk.commands)
+                chunk.commands = []
+                lane.channel.send(lane.sent_as, chunk.packed)
+            elif self._goes_on(chunk):
+                lane.channel.send(lane.sent_as, self._pack_writes(origin, chunk.number, chunk.commands))
+
+    def _pack_writes(self, origin: messages.Origin, number: int, commands: list[bytes]) -> bytes:
+        stamp = self.writes.stamp
+        if stamp is not None and commands:
+            commands = [stamp() + commands[0], *commands[1:]]
+        return messages.pack_chunk(origin, number, commands)
+
+    def _remove_unwanted(self, chunk: Waiting) -> None:
+        """End the calls of a chunk that their clients have given up. The chunk is certainly not in the log."""
+        unwanted = chunk.remove_unwanted(self._loop.time())
+        self._unanswered -= len(unwanted)
+        if not chunk.left:
+            self._forget(chunk)
+        for done, error in unwanted:
+            answer_one(done, error.id, b"")
+
+    def _on_wanted(self, header: bytes) -> None:
+        """Consensus is about to propose a chunk that had to wait. Send it again, without the abandoned commands."""
+        member_id, incarnation, worker, _, number, _ = messages.CHUNK.unpack(header)
+        chunk = self._waiting.get(number) if incarnation == self._endpoint.incarnation else None
+        if chunk is not None:
+            self._remove_unwanted(chunk)
+        origin = messages.Origin(member_id, incarnation, worker)
+        self.consensus.send(Kind.WANTED, self._pack_writes(origin, number, [] if chunk is None else chunk.commands))
+        self.flush_soon()
 
     def _on_open(self, channel: Channel, hello: bytes) -> None:
         """Handle the opening of a neighbour's channel. A restarted neighbour has lost the requests sent to its
@@ -445,14 +495,17 @@ class Ring:
     def _forget(self, waiting: Waiting) -> None:
         del self._waiting[waiting.number]
         self._unanswered -= waiting.left
-        if waiting.sooner:
+        if self._impatient:
             self._impatient.pop(waiting.number, None)
+
+    def _drop_unsent(self, waiting: Waiting) -> None:
+        for lane in (*self._lanes, self._cluster):
+            lane.drop(waiting)
 
     def _fail(self, waiting: Waiting, error: EtcdError) -> None:
         """Complete all calls of this chunk with one error."""
         self._forget(waiting)
-        for lane in (*self._lanes, self._cluster):
-            lane.drop(waiting)
+        self._drop_unsent(waiting)
         for done in waiting.dones:
             if done is not None:
                 answer_one(done, error.id, b"")
@@ -492,6 +545,8 @@ class Ring:
         for position in [position for position, at in waiting.sooner.items() if at <= now]:
             done = self._take(waiting, position)
             waiting.sooner.pop(position, None)
+            if waiting.number not in self._waiting:
+                self._drop_unsent(waiting)  # an open chunk would accept further commands, which nothing could answer
             if done is not None:
                 answer_one(done, error.id, b"")
         waiting.earliest = min(waiting.sooner.values(), default=float("inf"))

@@ -9,7 +9,7 @@ from typing import Final
 from quorate.api.calls.dispatch import CallLimits
 from quorate.api.calls.gate import Gate
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import Failed, awaited
+from quorate.api.calls.protocols import Cancel, Done, Failed, response_of
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors, system, v2
 from quorate.wire.errors import CallFailed
@@ -64,19 +64,18 @@ class V2Store:
         self._waits -= 1
 
     async def _ask(self, lane: Lane, op: Op, body: bytes, when_answered: Callable[[], None] = lambda: None) -> bytes:
-        answer, done = awaited()
+        def start(done: Done) -> Cancel | None:
+            def answered(code: int, message: str, response: bytes) -> None:
+                when_answered()
+                done(code, message, response)
 
-        def answered(code: int, message: str, response: bytes) -> None:
-            when_answered()
-            done(code, message, response)
+            return self._ring.add(lane, op, body, answered)
 
         try:
             self._limits.check_size(body)
             if lane is self._ring.writes:
-                self._gate.ask(V2_STORE, answered, None, lambda: self._ring.add(lane, op, body, answered))
-            else:
-                self._ring.add(lane, op, body, answered)
-            return await answer
+                await response_of(lambda done: self._gate.ask(V2_STORE, done, None, lambda: done(0, "", b"")))
+            return await response_of(start)
         except CallFailed as failed:  # nothing was sent
             when_answered()
             text = failed.error.text

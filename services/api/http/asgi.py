@@ -75,6 +75,14 @@ async def until_gone(receive: Receive) -> None:
         pass
 
 
+def ends_with_client(scope: Scope) -> bool:
+    """Whether the port cancels the application when the client of this request disconnects.
+
+    This holds for each request that may write: the client has given up, so the write must not wait for a leader.
+    """
+    return scope["method"] not in ("GET", "HEAD")
+
+
 async def respond(send: Send, status: int, headers: Iterable[Header], body: bytes) -> None:
     """Send a whole response of known length."""
     length = (b"content-length", b"%d" % len(body))

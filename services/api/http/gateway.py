@@ -6,7 +6,6 @@ call without a framework, as a put must not cost more here than in the rest of t
 Errors are {"error", "code", "message"}: clients of etcd 3.4 and 3.5 read the first field, later ones the other two.
 """
 
-import asyncio
 import re
 from collections.abc import Iterable
 from typing import Final
@@ -15,13 +14,11 @@ from quorate.api.calls.protocols import NO_METADATA, Calls, Failed, Metadata, ca
 from quorate.api.http.asgi import (
     BodyTooLarge,
     BodyTooSlow,
-    Disconnected,
     Header,
     Receive,
     Scope,
     Send,
     read_body,
-    until_gone,
 )
 from quorate.api.http.gateway_answers import respond_error, respond_message
 from quorate.api.http.gateway_streams import RequestReader, StreamAnswer
@@ -30,7 +27,6 @@ from quorate.api.http.routes import ROUTES, Codec
 from quorate.wire import errors
 from quorate.wire.errors import Code
 
-WAITING: Final = frozenset({"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"})  # cancelled on a disconnect
 EXPANSION: Final = 2  # size of a message as JSON: base64 takes 4/3, names and numbers the rest
 
 _TIMEOUT: Final = re.compile(r"(\d{1,8})([HMSmun])", re.ASCII)
@@ -67,11 +63,7 @@ class Gateway:
             request = codec.read.message(await read_body(receive, self._body_bytes_max)).SerializeToString()
             if len(request) > self._message_bytes_max:
                 raise BodyTooLarge(len(request))
-            method = codec.route.method
-            if method in WAITING:
-                response = await self._call_while_connected(method, request, metadata, deadline_s, receive)
-            else:
-                response = await call(self._calls, method, request, metadata, deadline_s)
+            response = await call(self._calls, codec.route.method, request, metadata, deadline_s)
         except BodyTooSlow as slow:
             await respond_error(send, slow.code, slow.message, [(b"connection", b"close")])
         except Failed as failed:
@@ -92,21 +84,6 @@ class Gateway:
         else:
             requests = RequestReader(codec.read, receive, self._body_bytes_max)
             await StreamAnswer(codec, self._calls, requests, send).run(metadata, deadline_s)
-
-    async def _call_while_connected(
-        self, method: str, request: bytes, metadata: Metadata, deadline_s: float | None, receive: Receive
-    ) -> bytes:
-        """Make a call that may wait for other clients. It is cancelled when its client disconnects."""
-        answered = asyncio.ensure_future(call(self._calls, method, request, metadata, deadline_s))
-        gone = asyncio.ensure_future(until_gone(receive))
-        try:
-            await asyncio.wait({answered, gone}, return_when=asyncio.FIRST_COMPLETED)
-            if not answered.done():
-                raise Disconnected
-            return answered.result()
-        finally:
-            answered.cancel()
-            gone.cancel()
 
 
 def metadata_of(headers: Iterable[Header]) -> tuple[Metadata, float | None]:

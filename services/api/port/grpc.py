@@ -155,7 +155,7 @@ class GrpcConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._streams: dict[int, GrpcStream] = {}
         self._plain: PlainRequests | None = None  # from the first stream on
-        self._cancels: dict[int, Cancel] = {}  # of unary calls that can wait long
+        self._cancels: dict[int, Cancel] = {}  # of writes, and of unary calls that can wait long
         self._held: deque[Event] = deque()
         self._calls_bytes = 0  # of the calls held back
         self._is_flush_scheduled = False

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import re
 from email.utils import formatdate
+from functools import partial
 from typing import Final
 
 import httptools
@@ -20,7 +21,7 @@ import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
-from quorate.api.http.asgi import App, Message, Receive, Scope, Send
+from quorate.api.http.asgi import App, Message, Receive, Scope, Send, ends_with_client
 
 HEAD_BYTES_MAX: Final = 64 * 1024  # request line and headers; as much as on HTTP/2
 HEAD_TIMEOUT_S: Final = 30.0  # from the first octet of a head to its end
@@ -43,6 +44,7 @@ class Http1(HttpToolsProtocol):
     _head_bytes = 0
     _head_timer: asyncio.TimerHandle | None = None
     _earlier: tuple[RequestResponseCycle, ...] = ()  # unanswered requests before the newest
+    _writing: asyncio.Task[None] | None = None  # runs an unanswered request that ends with its client
 
     def data_received(self, data: bytes) -> None:
         self._unset_keepalive_if_required()
@@ -89,6 +91,12 @@ class Http1(HttpToolsProtocol):
             cycle.disconnected = True
             cycle.message_event.set()
         super().connection_lost(exc)
+        if self._writing is not None:
+            self._writing.cancel()
+
+    def on_response_complete(self) -> None:
+        self._writing = None
+        super().on_response_complete()
 
     # --- differences from uvicorn -------------------------------------------------------------------------------------
 
@@ -145,7 +153,19 @@ class Http1(HttpToolsProtocol):
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: App) -> None:  # type: ignore[override]
         if cycle.scope["http_version"] == "1.0":
             app = _until_closed(cycle, app)
+        if ends_with_client(cycle.scope):  # type: ignore[arg-type]
+            app = partial(self._run_while_connected, cycle, app)
         super()._start_asgi_task(cycle, app)  # type: ignore[arg-type]
+
+    async def _run_while_connected(
+        self, cycle: RequestResponseCycle, app: App, scope: Scope, receive: Receive, send: Send
+    ) -> None:
+        self._writing = asyncio.current_task()
+        try:
+            await app(scope, receive, send)
+        except asyncio.CancelledError:
+            if not cycle.disconnected:  # else uvicorn would log the cancellation as a fault of the application
+                raise
 
     def _stop_timer(self) -> None:
         if self._head_timer is not None:

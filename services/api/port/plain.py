@@ -13,7 +13,7 @@ from urllib.parse import unquote
 from wsgiref.handlers import format_date_time
 
 from quorate.api.calls import faults
-from quorate.api.http.asgi import App, Disconnected, Header, Message, Scope, respond_text
+from quorate.api.http.asgi import App, Disconnected, Header, Message, Scope, ends_with_client, respond_text
 from quorate.api.http2.answers import http_refusal, literal
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
@@ -100,6 +100,7 @@ class PlainRequest:
         self._is_started = False  # the head of the answer was sent
         self._is_over = False  # the answer was sent, or the client disconnected
         self._is_lost = False  # the client disconnected
+        self._is_running = False  # the application was called
         self._news = asyncio.Event()
         self.has_room = asyncio.Event()  # the client reads the answer
         self.has_room.set()
@@ -117,7 +118,9 @@ class PlainRequest:
         self._news.set()
 
     def lose(self) -> None:
-        """Handle a disconnect. The application learns of it from `receive` and `send`."""
+        """Handle a disconnect. The application learns of it from `receive` and `send`, or is cancelled."""
+        if not self._is_over and self._is_running and ends_with_client(self._scope):
+            self.abort()
         self._is_over = self._is_lost = True
         self._news.set()
         self.has_room.set()
@@ -129,6 +132,7 @@ class PlainRequest:
     async def _run(self, app: App) -> None:
         try:
             if not self._is_lost:  # a flood of requests that are reset at once costs nothing
+                self._is_running = True
                 await app(self._scope, self._receive, self._send)
         except Disconnected:
             pass

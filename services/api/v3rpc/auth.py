@@ -22,7 +22,7 @@ from quorate.api.calls import faults
 from quorate.api.calls.dispatch import Context, Route, Unary
 from quorate.api.calls.lanes import Lane
 from quorate.api.calls.passwords import Passwords
-from quorate.api.calls.protocols import Cancel, Done, Failed, awaited
+from quorate.api.calls.protocols import Cancel, Done, Failed, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.permission import Permission
 from quorate.proto.rpc_pb2 import (
@@ -89,40 +89,42 @@ class Auth:
         request = AuthenticateRequest.FromString(body)
         return self._start(self._token(request.name, request.password, expires_at), done)
 
-    def add_user(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def add_user(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel:
         request = AuthUserAddRequest.FromString(body)
         password, request.password, request.hashedPassword = request.password, "", ""
 
         async def added() -> bytes:
+            await self._permission.require(Need.ADMIN, context, expires_at)
             if not request.options.no_password:
                 request.hashedPassword = await self._hashed(password)
             return await self._ask(
                 self._ring.writes, Op.USER_ADD, request.SerializeToString(), expires_at, context.identity
             )
 
-        self._permission.ask(Need.ADMIN, context, done, expires_at, lambda: self._start(added(), done))
+        return self._start(added(), done)
 
-    def change_password(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def change_password(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel:
         request = AuthUserChangePasswordRequest.FromString(body)
         password, request.password = request.password, ""
 
         async def changed() -> bytes:
+            await self._permission.require(Need.ADMIN, context, expires_at)
             if password:  # without a password, etcd stores the given hash; an empty hash matches no password
                 request.hashedPassword = await self._hashed(password)
             return await self._ask(
                 self._ring.writes, Op.USER_CHANGE_PASSWORD, request.SerializeToString(), expires_at, context.identity
             )
 
-        self._permission.ask(Need.ADMIN, context, done, expires_at, lambda: self._start(changed(), done))
+        return self._start(changed(), done)
 
     # --- parts -------------------------------------------------------------------------------------------------------
 
     def _passing(self, name: str, lane: Lane, op: Op) -> Unary:
         request = GetMessageClass(DESCRIPTOR.services_by_name["Auth"].methods_by_name[name].input_type)
 
-        def start(body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+        def start(body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
             request.FromString(body)
-            self._ring.add(lane, op, body, done, expires_at, context.identity)
+            return self._ring.add(lane, op, body, done, expires_at, context.identity)
 
         return start
 
@@ -149,9 +151,7 @@ class Auth:
         return base64.b64encode(await self._passwords.hash(password)).decode()
 
     async def _ask(self, lane: Lane, op: Op, body: bytes, expires_at: float | None, identity: bytes = b"") -> bytes:
-        answer, done = awaited()
-        self._ring.add(lane, op, body, done, expires_at, identity)
-        return await answer
+        return await response_of(lambda done: self._ring.add(lane, op, body, done, expires_at, identity))
 
     def _start(self, work: Coroutine[Any, Any, bytes], done: Done) -> Cancel:
         """Run `work` as a task and answer the call with its result. The returned function cancels the task."""

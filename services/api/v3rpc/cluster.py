@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.api.calls.dispatch import Context, Route, Unary
-from quorate.api.calls.protocols import Done
+from functools import partial
+
+from quorate.api.calls.dispatch import Context, Deferred, Route, Unary
+from quorate.api.calls.protocols import Cancel, Done
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.permission import Permission
 from quorate.wire.identity import Need
@@ -29,7 +31,10 @@ class Cluster:
         return {f"/etcdserverpb.Cluster/{name}": Route(self._passing(op, need)) for name, (op, need) in _OPS.items()}
 
     def _passing(self, op: ClusterOp, need: Need) -> Unary:
-        def start(body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
-            self._permission.ask(need, context, done, expires_at, lambda: self._ring.call(op, body, done, expires_at))
+        def start(body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel:
+            call = Deferred()
+            go_on = partial(call.start, partial(self._ring.call, op, body, done, expires_at))
+            self._permission.ask(need, context, done, expires_at, go_on)
+            return call.cancel
 
         return start

@@ -8,7 +8,7 @@ from typing import Final
 from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import CallStream, Done
+from quorate.api.calls.protocols import CallStream, Cancel, Done
 from quorate.api.calls.quota import Quota
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.range_stream import RangeStream
@@ -79,7 +79,7 @@ class KV:
             done = partial(self._read, lane, Op.RANGE, body, context, done, expires_at)
         ring.add(lane, _RANGE, body, done, expires_at, context.identity)
 
-    def put(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def put(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         quota = self._quota
         request = None if is_plain_put(body) and not quota.is_near else PutRequest.FromString(body)
         if request is not None:
@@ -90,28 +90,28 @@ class KV:
             and quota.is_near
             and quota.refuses(put_cost(request.key, request.value), done, expires_at)
         ):
-            return
-        self._ring.add(self._ring.writes, _PUT, body, done, expires_at, context.identity)
+            return None
+        return self._ring.add(self._ring.writes, _PUT, body, done, expires_at, context.identity)
 
-    def delete_range(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def delete_range(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         check_delete(DeleteRangeRequest.FromString(body))
         self._limits.check_size(body)
-        self._ring.add(self._ring.writes, Op.DELETE_RANGE, body, done, expires_at, context.identity)
+        return self._ring.add(self._ring.writes, Op.DELETE_RANGE, body, done, expires_at, context.identity)
 
-    def txn(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def txn(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         request = TxnRequest.FromString(body)
         check_txn(request, self._limits.txn_ops_max)
         ring = self._ring
         if not is_read_only(request):
             self._limits.check_size(body)
             if self._quota.is_near and self._quota.refuses(txn_cost(request), done, expires_at):
-                return
+                return None
             lane = ring.writes
         else:
             lane = ring.local if is_serializable(request) else ring.reads
             if context.identity:
                 done = partial(self._read, lane, Op.TXN, body, context, done, expires_at)
-        ring.add(lane, Op.TXN, body, done, expires_at, context.identity)
+        return ring.add(lane, Op.TXN, body, done, expires_at, context.identity)
 
     def _read(
         self,
@@ -143,11 +143,11 @@ class KV:
 
         self._callers.identify(context, again)
 
-    def compact(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def compact(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         request = CompactionRequest.FromString(body)
         if request.physical:
             done = partial(self._when_compacted, request.revision, done, expires_at)
-        self._ring.add(self._ring.writes, Op.COMPACT, body, done, expires_at, context.identity)
+        return self._ring.add(self._ring.writes, Op.COMPACT, body, done, expires_at, context.identity)
 
     def _when_compacted(
         self, revision: int, done: Done, expires_at: float | None, code: int, message: str, response: bytes

@@ -14,7 +14,7 @@ from typing import Final
 from quorate.api.calls import lease_commands
 from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream, Done
+from quorate.api.calls.protocols import CallStream, Cancel, Done
 from quorate.api.calls.quota import Quota
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import MESSAGE_PREFIX
@@ -73,16 +73,17 @@ class Lease:
     def streams(self) -> dict[str, StreamRoute]:
         return {"/etcdserverpb.Lease/LeaseKeepAlive": StreamRoute(self.keep_alive, is_lasting=True)}
 
-    def grant(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def grant(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         request = LeaseGrantRequest.FromString(body)
         if self._quota.refuses(LEASE_COST_BYTES, done, expires_at):
-            return
+            return None
         if request.ID:
-            lease_commands.order(self._ring, Op.LEASE_GRANT, body, done, expires_at, context.identity)
-        else:
-            self._grant_any(request, context, done, expires_at)
+            return lease_commands.order(self._ring, Op.LEASE_GRANT, body, done, expires_at, context.identity)
+        return self._grant_any(request, context, done, expires_at)
 
-    def _grant_any(self, request: LeaseGrantRequest, context: Context, done: Done, expires_at: float | None) -> None:
+    def _grant_any(
+        self, request: LeaseGrantRequest, context: Context, done: Done, expires_at: float | None
+    ) -> Cancel | None:
         """Grant a lease with a generated id. If the id exists, the grant was refused without effect, and the next id is
         tried.
         """
@@ -99,11 +100,11 @@ class Lease:
                 done(failed.error.code, failed.error.text, b"")
 
         body = request.SerializeToString()
-        lease_commands.order(self._ring, Op.LEASE_GRANT, body, granted, expires_at, context.identity)
+        return lease_commands.order(self._ring, Op.LEASE_GRANT, body, granted, expires_at, context.identity)
 
-    def revoke(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def revoke(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         LeaseRevokeRequest.FromString(body)
-        lease_commands.order(self._ring, Op.LEASE_REVOKE, body, done, expires_at, context.identity)
+        return lease_commands.order(self._ring, Op.LEASE_REVOKE, body, done, expires_at, context.identity)
 
     def time_to_live(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         LeaseTimeToLiveRequest.FromString(body)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream, Done
+from quorate.api.calls.protocols import CallStream, Cancel, Done
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.permission import Permission
 from quorate.api.v3rpc.snapshot import Download
@@ -55,9 +55,9 @@ class Maintenance:
     def snapshot(self, context: Context, responses: Responses, done: StreamDone) -> CallStream:
         return Download(self._ring, self._callers, context, responses, done)
 
-    def alarm(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def alarm(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         AlarmRequest.FromString(body)
-        self._ring.add(self._ring.writes, Op.ALARM, body, done, expires_at, context.identity)
+        return self._ring.add(self._ring.writes, Op.ALARM, body, done, expires_at, context.identity)
 
     def defragment(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         DefragmentRequest.FromString(body)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from quorate.api.calls.dispatch import Context
 from quorate.api.calls.faults import after
-from quorate.api.calls.protocols import Done
+from quorate.api.calls.protocols import Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.wire.identity import Need
 from quorate.wire.messages import Op
@@ -27,3 +27,7 @@ class Permission:
         self._ring.add(
             self._ring.local, Op.PERMISSION, bytes((need,)), after(done, go_on), expires_at, context.identity
         )
+
+    async def require(self, need: Need, context: Context, expires_at: float | None) -> None:
+        """Return if the caller has permission. Raises Failed and CallFailed."""
+        await response_of(lambda done: self.ask(need, context, done, expires_at, lambda: done(0, "", b"")))

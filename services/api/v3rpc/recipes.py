@@ -20,7 +20,7 @@ from quorate.api.calls.dispatch import Context, Route
 from quorate.api.calls.feed import Compacted, Feed
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import Cancel, Done, Failed, awaited
+from quorate.api.calls.protocols import Cancel, Done, Failed, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import Watches
 from quorate.api.v3rpc.lease import Lease
@@ -106,21 +106,13 @@ class Keys:
         body = request.SerializeToString()
         return await self._asked(lambda done: self._ring.add(lane, op, body, done, identity=self._context.identity))
 
-    async def _asked(self, start: Callable[[Done], None]) -> bytes:
+    async def _asked(self, start: Callable[[Done], Cancel | None]) -> bytes:
         """Identify the caller, start the call and return its answer. Raises Failed."""
-        answer, done = awaited()
-
-        def identified(code: int, message: str) -> None:
-            if code:
-                done(code, message, b"")
-                return
-            try:
-                start(done)
-            except CallFailed as failed:
-                done(failed.error.code, failed.error.text, b"")
-
-        self._callers.identify(self._context, identified)
-        return await answer
+        await response_of(lambda done: self._callers.identify(self._context, lambda code, text: done(code, text, b"")))
+        try:
+            return await response_of(start)
+        except CallFailed as failed:
+            raise Failed(failed.error.code, failed.error.text) from None
 
 
 class Place:

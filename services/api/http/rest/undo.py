@@ -4,6 +4,7 @@ The changes to make are the reversed difference between two revisions. They are 
 each key with the state in that difference, so that no concurrent change is lost.
 """
 
+import asyncio
 from typing import Final, Self
 
 from pydantic import Field, model_validator
@@ -89,6 +90,13 @@ async def undo(store: Reader, wanted: Undo) -> Undone:
         return Undone(restored=len(pending), revision=revision, differences=differences, left_out=left_out)
     if wanted.revision is not None and (newer := await _changed_since(store, pending, wanted.revision)):
         raise _refused(newer, 0)
+    # An undo that has begun is finished, even if its client disconnects. Its comparisons protect newer writes.
+    revision = await asyncio.shield(_restore(store, pending, revision))
+    return Undone(restored=len(pending), revision=revision, left_out=left_out)
+
+
+async def _restore(store: Store, pending: list[explore.Difference], revision: int) -> int:
+    """Restore the keys. Returns the revision afterwards, which is `revision` if there are none."""
     restored = 0
     for batch in _batches(pending, store.services.txn_ops_max):
         answer = await store.txn(_restoring(batch))
@@ -96,7 +104,7 @@ async def undo(store: Reader, wanted: Undo) -> Undone:
             raise _refused([each.key for each in batch], restored)
         restored += len(batch)
         revision = answer.header.revision
-    return Undone(restored=restored, revision=revision, left_out=left_out)
+    return revision
 
 
 async def _changes(store: Store, wanted: Undo, since: int) -> tuple[list[explore.Difference], int]:

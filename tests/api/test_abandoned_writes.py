@@ -1,0 +1,199 @@
+"""A write that had to wait goes on only if its client still waits: for every method, and every way to give up."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from harness.fakes.ring import LEADER, FakeRing
+from quorate.api import assembly
+from quorate.api.calls.protocols import NO_METADATA
+from quorate.api.calls.ring import Ring
+from quorate.node.config import Config
+from quorate.proto import rpc_pb2 as rpc
+from quorate.proto import v3election_pb2 as election
+from quorate.proto import v3lock_pb2 as lock
+from quorate.wire import messages
+from quorate.wire.errors import Code
+from quorate.wire.messages import Op, Part
+from quorate.wire.sockets import Address, Endpoint
+from tests.api.worker import run, until, worker
+
+PUT = rpc.PutRequest(key=b"k", value=b"v")
+PLACE = election.LeaderKey(name=b"e", key=b"e/1", rev=2, lease=1)
+AUTH_CHANGES = (
+    *("AuthEnable", "AuthDisable", "UserAdd", "UserDelete", "UserChangePassword", "UserGrantRole", "UserRevokeRole"),
+    *("RoleAdd", "RoleDelete", "RoleGrantPermission", "RoleRevokePermission"),
+)
+WRITES = {
+    "KV/Put": PUT.SerializeToString(),
+    "KV/DeleteRange": rpc.DeleteRangeRequest(key=b"k").SerializeToString(),
+    "KV/Txn": rpc.TxnRequest(success=[rpc.RequestOp(request_put=PUT)]).SerializeToString(),
+    "KV/Compact": rpc.CompactionRequest(revision=2, physical=True).SerializeToString(),
+    "Lease/LeaseGrant": rpc.LeaseGrantRequest(TTL=5).SerializeToString(),
+    "Lease/LeaseRevoke": rpc.LeaseRevokeRequest(ID=1).SerializeToString(),
+    "Maintenance/Alarm": b"",
+    "Lock/Unlock": lock.UnlockRequest(key=b"l/1").SerializeToString(),
+    "Election/Proclaim": election.ProclaimRequest(leader=PLACE, value=b"v").SerializeToString(),
+    "Election/Resign": election.ResignRequest(leader=PLACE).SerializeToString(),
+    **{f"Auth/{name}": b"" for name in AUTH_CHANGES},
+}
+WITHOUT_A_VALUE_TO_LOSE = {
+    *("Lock/Lock", "Election/Campaign"),  # a cancelled call deletes its key again
+    "Auth/Authenticate",  # a token that nobody knows
+    *("KV/Range", "Election/Leader", "Lease/LeaseTimeToLive", "Lease/LeaseLeases", "Health/Check", "Health/List"),
+    *(f"Auth/{name}" for name in ("AuthStatus", "UserGet", "UserList", "RoleGet", "RoleList")),
+    *(f"Maintenance/{name}" for name in ("Status", "Defragment", "Hash", "HashKV", "MoveLeader", "Downgrade")),
+    *(f"Cluster/Member{name}" for name in ("List", "Add", "Remove", "Update", "Promote")),  # see the last test
+}
+
+
+def values_of(chunks: list[bytes]) -> list[bytes]:
+    commands = [command for one in chunks for command in messages.commands_of(one[messages.CHUNK.size :])]
+    return [rpc.PutRequest.FromString(body).value for _, _, body in commands]
+
+
+async def still_wanted(fake: FakeRing, chunk: bytes) -> bytes:
+    fake.wanted.clear()
+    fake.ask_wanted(chunk)
+    await until(lambda: bool(fake.wanted))
+    return fake.wanted[0]
+
+
+def test_every_method_that_writes_can_be_given_up(tmp_path_factory: pytest.TempPathFactory) -> None:
+    async def scenario() -> None:
+        directory = Path(tmp_path_factory.mktemp("r"))
+        fake = FakeRing(directory)
+        fake.is_silent = True
+        ring = Ring(Endpoint(directory, Address(Part.API)), 1.0, 60.0)
+        calls = assembly.make_calls(Config(bcrypt_cost=4), ring, assembly.make_watches(ring))
+        methods = {method.rpartition(".")[2]: method for method in calls.routes}
+        try:
+            assert set(methods) == set(WRITES) | WITHOUT_A_VALUE_TO_LOSE, "say whether the new method writes"
+            await until(lambda: ring.is_ready)
+            for name, request in WRITES.items():
+                fake.proposed.clear()
+                cancel = calls.unary(methods[name], request, NO_METADATA, lambda *_: None)
+                assert cancel is not None, name
+                await until(lambda: bool(fake.proposed))
+                (chunk,) = fake.proposed
+                assert await still_wanted(fake, chunk) == chunk, name
+                cancel()
+                await asyncio.sleep(0)  # a task learns of its cancellation in the next turn
+                assert len(await still_wanted(fake, chunk)) == messages.CHUNK.size, name
+            assert ring.waiting == 0
+        finally:
+            ring.close()
+            fake.close()
+
+    run(scenario)
+
+
+def add_puts(ring: Ring, fates: tuple[str, ...], outcomes: dict[bytes, int]) -> Callable[[], None]:
+    """Add one put for each fate to one chunk. The result makes the clients give up."""
+    cancels = []
+    for number, fate in enumerate(fates):
+        value = b"%d" % number
+        body = rpc.PutRequest(key=b"k", value=value).SerializeToString()
+        expires_at = {"late": ring.now() + 0.06, "patient": ring.now() + 60}.get(fate)
+
+        def done(code: int, _text: str, _answer: bytes, value: bytes = value) -> None:
+            assert value not in outcomes
+            outcomes[value] = code
+
+        cancel = ring.add(ring.writes, Op.PUT, body, done, expires_at)
+        if fate == "cancelled":
+            cancels.append(cancel)
+    return lambda: [cancel() for cancel in cancels]
+
+
+FATES = {"waits": Code.OK, "patient": Code.OK, "late": Code.DEADLINE_EXCEEDED, "cancelled": Code.CANCELLED}
+MIXES = [(one, other, "waits") for one in FATES for other in FATES] + [("late",), ("cancelled",), ("late", "cancelled")]
+
+
+@pytest.mark.parametrize("waits_for", ["a leader", "consensus"])
+@pytest.mark.parametrize("fates", MIXES, ids=" ".join)
+def test_only_the_awaited_writes_of_a_chunk_go_on(fates: tuple[str, ...], waits_for: str) -> None:
+    async def scenario() -> None:
+        async with worker() as w:
+            outcomes: dict[bytes, int] = {}
+            w.fake.is_silent = True
+            if waits_for == "consensus":
+                w.fake.stop_consensus()
+                await until(w.ring.consensus.gone)
+            began = w.ring.now()
+            give_up = add_puts(w.ring, fates, outcomes)
+            await until(lambda: waits_for == "consensus" or bool(w.fake.proposed))
+            give_up()
+            await until(lambda: w.ring.now() > began + 0.07)
+            if waits_for == "consensus":
+                w.fake.start_consensus()
+                awaited = sum(FATES[fate] is Code.OK for fate in fates)
+                await until(lambda: w.ring.waiting == awaited == len(values_of(w.fake.proposed)))
+                going_on = w.fake.proposed
+            else:
+                going_on = [await still_wanted(w.fake, w.fake.proposed[0])]
+            assert values_of(going_on) == [b"%d" % at for at, fate in enumerate(fates) if FATES[fate] is Code.OK]
+            for chunk in going_on:
+                w.fake.commit(chunk)
+            await until(lambda: len(outcomes) == len(fates))
+            assert outcomes == {b"%d" % at: FATES[fate] for at, fate in enumerate(fates)}
+            assert w.ring.waiting == 0
+
+    run(scenario)
+
+
+def test_a_write_behind_an_expired_one_is_answered_once_consensus_is_back() -> None:
+    async def scenario() -> None:
+        async with worker() as w:
+            first: dict[bytes, int] = {}
+            second: dict[bytes, int] = {}
+            w.fake.stop_consensus()
+            await until(w.ring.consensus.gone)
+            add_puts(w.ring, ("late",), first)
+            await until(lambda: bool(first))
+            add_puts(w.ring, ("waits",), second)
+            w.fake.start_consensus()
+            await until(lambda: bool(second))
+            assert second == {b"0": Code.OK}
+            assert w.fake.chunks == [1]
+
+    run(scenario)
+
+
+def test_a_chunk_of_an_earlier_worker_is_not_wanted() -> None:
+    async def scenario() -> None:
+        async with worker() as w:
+            w.fake.is_silent = True
+            add_puts(w.ring, ("waits",), {})
+            await until(lambda: bool(w.fake.proposed))
+            (chunk,) = messages.chunks_of(w.fake.proposed[0])
+            earlier = chunk.origin._replace(incarnation=chunk.origin.incarnation ^ 2)
+            empty = messages.pack_chunk(earlier, chunk.number, [])
+            assert await still_wanted(w.fake, empty) == empty
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("is_given_up", [True, False])
+@pytest.mark.parametrize("change", ["Add", "Remove", "Update", "Promote"])
+def test_a_change_of_members_waits_for_a_leader_only_as_long_as_its_client(change: str, is_given_up: bool) -> None:
+    async def scenario() -> None:
+        async with worker() as w:
+            w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
+            await until(lambda: not w.ring.has_leader)
+            cancel = w.calls.unary(f"/etcdserverpb.Cluster/Member{change}", b"", NO_METADATA, lambda *_: None)
+            await until(lambda: bool(w.ring._cluster.full))
+            began = w.ring.now()
+            await until(lambda: w.ring.now() > began + messages.PROMPT_S)
+            if is_given_up:
+                cancel()
+            w.fake.say_role(LEADER)
+            await until(lambda: w.ring.has_leader)
+            w.ring.call(messages.ClusterOp.VERSION, b"", lambda *_: None)
+            await until(lambda: messages.ClusterOp.VERSION in w.fake.cluster_ops)
+            assert len(w.fake.cluster_ops) == 2 - is_given_up
+
+    run(scenario)
