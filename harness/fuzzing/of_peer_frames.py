@@ -32,6 +32,8 @@ EXAMPLES: Final[list[PeerMessage]] = [
     raft.ForwardRefused(*WAY, 3, next(iter(raft.Refusal))),
     frames.Call(*WAY, 3, 4, b"body"),
     frames.CallReply(*WAY, 3, 0, b"body"),
+    frames.ConditionQuery(*WAY),
+    frames.Condition(*WAY, 3, True),
     frames.SnapshotMeta(*WAY, b"{}"),
     frames.SnapshotChunk(*WAY, 0, 1, b"data"),
     frames.SnapshotAck(*WAY, 3),

@@ -166,7 +166,7 @@ def a_restart_loses_the_remaining_time_of_leases(patch: Patch) -> None:
 
 def leases_never_expire(patch: Patch) -> None:
     """No member proposes the expiry of leases."""
-    patch.setattr(proposer.Proposer, "_expire_leases", lambda self, now, commands: None)
+    patch.setattr(proposer.Proposer, "expiries", lambda self, is_leader: [])
 
 
 def an_expired_lease_leaves_its_keys(patch: Patch) -> None:

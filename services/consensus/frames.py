@@ -59,6 +59,7 @@ _VOTE = Struct("<QQB")
 _FORWARD = Struct("<QB")
 _REFUSED = Struct("<QB")
 _CALL = Struct("<QB")
+_CONDITION = Struct("<Q?")
 _CHUNK = Struct("<QI")
 
 
@@ -86,6 +87,8 @@ class FrameType(IntEnum):
     SNAPSHOT_CHUNK = 19
     SNAPSHOT_ACK = 20
     SNAPSHOT_END = 21
+    CONDITION_QUERY = 22  # this and the next: skipped up to version 0.2.0
+    CONDITION = 23
 
 
 class FrameDamaged(Exception):
@@ -112,6 +115,24 @@ class CallReply(NamedTuple):
     number: int
     error_id: int
     body: bytes
+
+
+class ConditionQuery(NamedTuple):
+    """A leader that is not fit to lead asks a voter whether it is better off."""
+
+    from_id: int
+    to_id: int
+    term: int
+
+
+class Condition(NamedTuple):
+    """The answer to a ConditionQuery."""
+
+    from_id: int
+    to_id: int
+    term: int
+    applied_index: int
+    is_well: bool  # see `fitness.Fitness`
 
 
 class SnapshotMeta(NamedTuple):
@@ -152,7 +173,8 @@ class SnapshotEnd(NamedTuple):
     crc: int
 
 
-PeerMessage = Message | Call | CallReply | SnapshotMeta | SnapshotChunk | SnapshotAck | SnapshotEnd
+ConditionMessage = ConditionQuery | Condition
+PeerMessage = Message | Call | CallReply | ConditionMessage | SnapshotMeta | SnapshotChunk | SnapshotAck | SnapshotEnd
 
 _REFUSALS = list(Refusal)
 _REFUSAL_NUMBERS = {refusal: number for number, refusal in enumerate(_REFUSALS)}
@@ -197,6 +219,10 @@ def _body(message: PeerMessage) -> tuple[FrameType, list[bytes]]:
             return FrameType.CALL, [_CALL.pack(message.number, message.op), message.body]
         case CallReply():
             return FrameType.CALL_REPLY, [_CALL.pack(message.number, message.error_id), message.body]
+        case ConditionQuery():
+            return FrameType.CONDITION_QUERY, []
+        case Condition():
+            return FrameType.CONDITION, [_CONDITION.pack(message.applied_index, message.is_well)]
         case SnapshotMeta():
             return FrameType.SNAPSHOT_META, [message.body]
         case SnapshotChunk():
@@ -267,6 +293,8 @@ _PARSERS: Final[dict[int, Callable[[int, int, int, bytes], PeerMessage]]] = {
     FrameType.FORWARD_REFUSED: _refused,
     FrameType.CALL: _with_rest(Call, _CALL),
     FrameType.CALL_REPLY: _with_rest(CallReply, _CALL),
+    FrameType.CONDITION_QUERY: _fixed(ConditionQuery, Struct("")),
+    FrameType.CONDITION: _fixed(Condition, _CONDITION),
     FrameType.SNAPSHOT_META: _with_rest(SnapshotMeta, Struct("")),
     FrameType.SNAPSHOT_CHUNK: _with_rest(SnapshotChunk, _CHUNK),
     FrameType.SNAPSHOT_ACK: _fixed(SnapshotAck, _U64),

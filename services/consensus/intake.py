@@ -10,7 +10,17 @@ from typing import Final
 from quorate.consensus import acceptance, forgotten
 from quorate.consensus.commit_news import CommitNews
 from quorate.consensus.distrust import Distrust
-from quorate.consensus.frames import Call, CallReply, PeerMessage, SnapshotAck, SnapshotChunk, SnapshotEnd, SnapshotMeta
+from quorate.consensus.frames import (
+    Call,
+    CallReply,
+    Condition,
+    ConditionQuery,
+    PeerMessage,
+    SnapshotAck,
+    SnapshotChunk,
+    SnapshotEnd,
+    SnapshotMeta,
+)
 from quorate.consensus.known_members import KnownMembers
 from quorate.consensus.neighbours import Parts
 from quorate.consensus.raft.core import RaftCore
@@ -37,6 +47,7 @@ log = logs.named("raft")
 # Tuples, because `isinstance` checks them much faster than unions.
 _PROMISED: Final = (Vote, PreVote, Append)  # messages answered with a vote or an acknowledgement
 _CALLS: Final = (Call, CallReply)
+_OF_CONDITIONS: Final = (ConditionQuery, Condition)
 _OF_IMAGES: Final = (SnapshotMeta, SnapshotChunk, SnapshotAck, SnapshotEnd)
 
 
@@ -83,6 +94,9 @@ class Intake:
                 return
         elif isinstance(message, _CALLS):
             self._parts.take_peer_call(message)
+            return
+        elif isinstance(message, _OF_CONDITIONS):
+            self._parts.take_condition(message)
             return
         assert not isinstance(message, _OF_IMAGES), "images come by streams of their own"
         if self.step(message) and isinstance(message, Forward):

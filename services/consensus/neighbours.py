@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from quorate.consensus.frames import Call, CallReply, PeerMessage
+from quorate.consensus.frames import Call, CallReply, ConditionMessage, PeerMessage
 from quorate.consensus.membership import Membership
 from quorate.wire.sockets import Channel
 
@@ -69,6 +69,9 @@ class Parts:
 
     def take_peer_call(self, call: Call | CallReply) -> None:
         """Handle a cluster call forwarded by another member, or the answer to one."""
+
+    def take_condition(self, message: ConditionMessage) -> None:
+        """Handle the leader's question about the condition of this member, or the answer to such a question."""
 
     def take_results(self, body: bytes) -> None:
         """Handle storage's answer to a request of this process."""

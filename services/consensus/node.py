@@ -9,7 +9,7 @@ from quorate.consensus.bootstrap import Start
 from quorate.consensus.calls import Calls
 from quorate.consensus.driver import Driver
 from quorate.consensus.fitness import Fitness
-from quorate.consensus.frames import Call, CallReply
+from quorate.consensus.frames import Call, CallReply, ConditionMessage
 from quorate.consensus.handover import Resignation
 from quorate.consensus.healing import AILMENT as LOST_LOG
 from quorate.consensus.healing import Rejoining
@@ -97,6 +97,9 @@ class Node(Parts):
     def take_peer_call(self, call: Call | CallReply) -> None:
         self.calls.take_peer(call)
 
+    def take_condition(self, message: ConditionMessage) -> None:
+        self._resignation.receive(message, system.clock.monotonic())
+
     def tick(self, now: float) -> None:
         self._advance(now)
         self._resignation.tick(now)
@@ -112,9 +115,10 @@ class Node(Parts):
     def ailments(self) -> list[str]:
         found = [LOST_LOG] * self.rejoining.is_recovering + [LOST_DATABASE] * self.rebuilding.is_waiting
         found += [self.driver.distrust.ailment] * bool(self.driver.distrust.finding)
-        complaint = self._fitness.complaint
         found += self.calls.gate.complaints()
-        return found + [f"quorate: this member is not fit to lead: {complaint}"] * bool(complaint)
+        if (complaint := self._fitness.complaint) is not None:
+            found.append(f"quorate: this member is not fit to lead: {complaint.value}")
+        return found
 
     def _advance(self, now: float) -> None:
         self.calls.check_waiting(now)

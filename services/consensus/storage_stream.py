@@ -21,7 +21,7 @@ from quorate.node.advice import RESTORE_BACKUP, RESTORE_DATABASE
 from quorate.node.lifecycle import OperatorError
 from quorate.wire import messages
 from quorate.wire.lineage import Lineage
-from quorate.wire.messages import ENTRY, IMAGE, START, STORAGE_HELLO, STORAGE_PLACE, Kind
+from quorate.wire.messages import ENTRY, IMAGE, START, STORAGE_HELLO, STORAGE_LINEAGE, STORAGE_PID, STORAGE_PLACE, Kind
 from quorate.wire.sockets import Channel
 
 _KIND_OF: Final = {int(kind): int(messages.EntryKind[kind.name]) for kind in EntryKind}  # by kind in the log
@@ -52,6 +52,8 @@ class StorageStream:
         self.start_index: int | None = None  # position of storage, until the log is committed that far
         self.handed_index = 0  # newest entry sent to storage
         self.applied_index = 0
+        self.reports = 0  # of storage's position so far
+        self.pid = 0  # of storage; 0 if it is of a version that does not report it
         self.durable_index = 0  # storage never needs entries up to here again
         self.cluster_index: int | None = None  # confirmed by a quorum after storage connected; None until then
         self.is_new_log = False  # the log began empty beside an older database: a member that joins or recovers
@@ -89,6 +91,7 @@ class StorageStream:
     def note_applied(self, applied_index: int, durable_index: int) -> None:
         """Record storage's position."""
         if self.is_open:
+            self.reports += 1
             self.applied_index = applied_index
             self.durable_index = durable_index
             # A storage that kept running may have applied more than is known to be committed here.
@@ -102,6 +105,7 @@ class StorageStream:
         self._applied = Applied(*STORAGE_PLACE.unpack_from(hello, STORAGE_HELLO.size)) if says_place else Applied(0, 0)
         further = hello[STORAGE_HELLO.size + STORAGE_PLACE.size :]
         self._lineage = Lineage.unpack(further) if further else None
+        self.pid = int.from_bytes(further[STORAGE_LINEAGE.size :][: STORAGE_PID.size], "little")
         self._is_own = False
         self.cluster_index = None
         self.is_anew = self.is_anew or bool(is_anew)

@@ -2,15 +2,14 @@
 
 Nobody waits for an answer to these commands, and a proposal may get lost. If its reason still holds, it is repeated.
 
-A leader that was suspended may have been replaced without knowing it. Consensus would forward its proposals to the new
-leader, where the time of all leases has just restarted. So before leases expire, a quorum confirms that this member
-leads: the loop sends a read of its own through consensus and calls `confirm` when the answer arrives (etcd's
-ensureLeadership).
+A leader that was cut off or suspended may have been replaced without knowing it, and no holder could renew a lease
+through it. So a lease expires only if a quorum confirmed this leader after the lease was overdue (etcd's
+ensureLeadership): the loop sends a read of its own through consensus and calls `confirm` when the answer arrives.
+The answer may take any time. The proposal is valid only in this leader's term (`own_requests`).
 """
 
 from __future__ import annotations
 
-from math import inf
 from typing import Final
 
 from quorate.node.lifecycle import OperatorError
@@ -40,15 +39,12 @@ class Proposer:
         corruption: Corruption,
         log: Log,
         *,
-        election_timeout_s: float = 1.0,
         checkpoints_leases: bool = False,
     ) -> None:
         self.reports: list[bytes] = []  # hashes of this member's data, to be proposed
         self.wants_confirmation = False  # leases are overdue: ask a quorum whether this member leads
-        self._election_timeout_s = election_timeout_s
         self._checkpoints_leases = checkpoints_leases
-        self._asked_at = -inf
-        self._is_confirmed = False
+        self._confirmed_at: float | None = None
         self._applier = applier
         self._compaction = compaction
         self._corruption = corruption
@@ -56,26 +52,28 @@ class Proposer:
         self._next_check = 0.0
         self._space_alarm_proposed = -ALARM_RETRY_SECONDS
 
-    def confirm(self, now: float) -> None:
-        """A quorum confirmed that this member leads, after `commands` had requested it.
+    def confirm(self, asked_at: float) -> None:
+        """A quorum confirmed the leader after `asked_at`."""
+        self._confirmed_at = asked_at
 
-        There can be no other leader until an election timeout after the request.
-        """
-        self._is_confirmed = now - self._asked_at < self._election_timeout_s
+    def expiries(self, is_leader: bool) -> list[bytes]:
+        """The commands that end the leases which were overdue before the last confirmation."""
+        confirmed_at, self._confirmed_at = self._confirmed_at, None
+        if confirmed_at is None or not is_leader:
+            return []
+        overdue = self._applier.lessor.overdue(confirmed_at, LEASES_AT_ONCE)
+        return self._stamped(
+            [pack_command(Op.LEASE_EXPIRE, EXPIRE.pack(lease.lease_id, lease.renewed_index)) for lease in overdue]
+        )
 
     def commands(self, now: float, is_leader: bool) -> list[bytes]:
-        """The commands to propose now. `is_leader` is true once all entries of earlier terms were applied."""
+        """The other commands to propose now. `is_leader` is true once all entries of earlier terms were applied."""
         commands: list[bytes] = []
-        if self._is_confirmed:
-            self._is_confirmed = False
-            if is_leader:
-                self._expire_leases(now, commands)
         if now >= self._next_check:
             self._next_check = now + LEASE_CHECK_SECONDS
             if is_leader:
                 if self._applier.lessor.has_overdue(now):
                     self.wants_confirmation = True
-                    self._asked_at = now
                 if self._checkpoints_leases:
                     self._checkpoint_leases(now, commands)
                 self._expire_v2_keys(commands)
@@ -86,14 +84,12 @@ class Proposer:
             self.reports.clear()
         if self._applier.wants_space_alarm or self._applier.alarms.active:
             self._raise_space_alarm(now, commands)
+        return self._stamped(commands)
+
+    def _stamped(self, commands: list[bytes]) -> list[bytes]:
         if commands and self._applier.store.moments.is_on:
             commands[0] = stamp(system.clock.time()) + commands[0]
         return commands
-
-    def _expire_leases(self, now: float, commands: list[bytes]) -> None:
-        lessor = self._applier.lessor
-        for lease in lessor.overdue(now, LEASES_AT_ONCE):
-            commands.append(pack_command(Op.LEASE_EXPIRE, EXPIRE.pack(lease.lease_id, lease.renewed_index)))
 
     def _expire_v2_keys(self, commands: list[bytes]) -> None:
         """Keys of the v2 API expire at a time of day. So a proposal of a replaced leader does no harm."""

@@ -51,6 +51,7 @@ from quorate.wire.messages import (
     SPACE,
     START,
     STORAGE_HELLO,
+    STORAGE_PID,
     STORAGE_PLACE,
     STORAGE_WORKER,
     BadBatch,
@@ -99,7 +100,6 @@ class Service:
             retention,
             corruption,
             log,
-            election_timeout_s=self._election_timeout_s,
             checkpoints_leases=settings.feature_enabled("LeaseCheckpoint"),
         )
         self.vacuum = Vacuum(state.database)
@@ -203,7 +203,8 @@ class Service:
         if self.images.again_at <= now:
             self.images.take()
         if self._started and (role := self._role) is not None:
-            self._own_requests.send(now, role.is_leader and role.term == self.state.database.marks.applied_term)
+            is_leader = role.is_leader and role.term == self.state.database.marks.applied_term
+            self._own_requests.send(now, role.term if is_leader else 0)
         if now - self._tokens_checked > TOKEN_CHECK_SECONDS:
             self._tokens_checked = now
             self.state.auth.forget_expired_tokens(int(now * 1000))
@@ -254,6 +255,7 @@ class Service:
         # A rebuilt database counts as a normal one, also for a consensus that starts later.
         marks = self.state.database.marks
         place = STORAGE_PLACE.pack(marks.applied_index, marks.applied_term) + self.state.lineage.current.pack()
+        place += STORAGE_PID.pack(system.processes.getpid())
         return STORAGE_HELLO.pack(self.state.database.durable_index, self._is_anew and not self._is_rebuilt) + place
 
     @property
@@ -349,7 +351,7 @@ class Service:
     def _answer(self, body: bytes) -> None:
         for chunk in chunks_of(body):
             if chunk.origin.worker == STORAGE_WORKER:
-                self._own_requests.answered(chunk, self.applier.now)
+                self._own_requests.answered(chunk)
             else:
                 self.answers.reply(chunk.origin, chunk.number, self.questions.chunk(chunk))
 
@@ -460,7 +462,13 @@ class Service:
     def _tell_applied(self, now: float) -> None:
         database = self.state.database
         applied, durable = database.marks.applied_index, database.durable_index
-        if self._started and not self.commits.is_swamped and self._told.take(applied, durable, now, self._is_quiet):
+        if self.commits.is_swamped:  # consensus sends further entries only after a report of progress
+            applied, durable = self._told.applied_index, self._told.durable_index
+        if (
+            self._started
+            and (applied or not self.commits.is_swamped)
+            and self._told.take(applied, durable, now, self._is_quiet)
+        ):
             self._consensus.send(Kind.APPLIED, APPLIED.pack(applied, durable))
 
     def _tell_space(self) -> None:

@@ -31,6 +31,23 @@ wake_ups = os  # `eventfd`, by which a thread wakes a loop
 polls = select
 sockets = socket
 
+
+class Processes:
+    """The processes of this node."""
+
+    getpid = staticmethod(os.getpid)
+
+    @staticmethod
+    def cpu_seconds(pid: int) -> float:
+        """The processor time of all threads of another process; 0 if it does not exist, and for pid 0."""
+        try:
+            return time.clock_gettime(~pid << 3 | 2) if pid else 0.0  # the id from Linux' clock_getcpuclockid(3)
+        except OSError:
+            return 0.0
+
+
+processes = Processes()
+
 # The following libraries are imported late, because some processes do not need them.
 
 
@@ -56,7 +73,7 @@ def running_loop() -> AbstractEventLoop:
 
 
 PARTS: Final = (
-    *("clock", "disk", "file_locks", "random_bytes", "threads", "wake_ups", "polls", "sockets"),
+    *("clock", "disk", "file_locks", "random_bytes", "threads", "wake_ups", "polls", "sockets", "processes"),
     *("thread_pool", "zmq_context", "running_loop"),
 )
 

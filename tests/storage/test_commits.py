@@ -134,7 +134,7 @@ def test_with_a_full_disk_a_member_lags_once_its_memory_limit_is_reached(
     told = ring.consensus.of(Kind.APPLIED)
     ring.entry(*[put(b"more%d" % number) for number in range(100)])
     ring.results()
-    assert told == ring.consensus.of(Kind.APPLIED)
+    assert set(told) == set(ring.consensus.of(Kind.APPLIED))
     ring.state.database.connection.execute("PRAGMA max_page_count = 1000000")
     ring.until(lambda: any(APPLIED.unpack(body)[0] == ring.index for body in ring.consensus.of(Kind.APPLIED)))
 

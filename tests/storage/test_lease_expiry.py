@@ -11,8 +11,10 @@ from quorate.node import logs
 from quorate.proto import rpc_pb2
 from quorate.storage.auto_compaction import policy
 from quorate.storage.corruption import Corruption
+from quorate.storage.own_requests import OwnRequests
 from quorate.storage.proposer import LEASE_CHECK_SECONDS, Proposer
-from quorate.wire.messages import STORAGE_WORKER, Op, commands_of, pack_command
+from quorate.wire.messages import STORAGE_WORKER, TERM_BITS, Kind, Op, chunks_of, commands_of, pack_command, term_mark
+from tests.consensus.waiting import Listener
 from tests.storage.member import Member
 
 LEASE_ID = 7
@@ -70,7 +72,7 @@ def confirmed(asked: Proposer, now: float) -> list[bytes]:
     """The proposals of a leader that a quorum has confirmed."""
     asked.commands(now, is_leader=True)
     asked.confirm(now)
-    return asked.commands(now, is_leader=True)
+    return asked.expiries(is_leader=True)
 
 
 def test_a_deposed_leader_ends_no_lease_renewed_at_its_successor(member: Member, other: Member) -> None:
@@ -105,9 +107,28 @@ def test_a_resumed_leader_ends_no_lease_before_a_quorum_confirms_it(member: Memb
     standing = proposer(member)
     assert expiries(standing.commands(member.now, is_leader=True)) == []
     assert standing.wants_confirmation
-    member.now += 5  # the answer had arrived, but this process was suspended before it read the answer
+    assert standing.expiries(is_leader=True) == []
+    standing.confirm(member.now - 2)  # the answer to a question from before the end of the lease
+    assert standing.expiries(is_leader=True) == []
     standing.confirm(member.now)
-    assert expiries(standing.commands(member.now, is_leader=True)) == []
-    standing.confirm(member.now)
-    assert expiries(standing.commands(member.now, is_leader=False)) == []
+    assert standing.expiries(is_leader=False) == []
     assert len(expiries(confirmed(standing, member.now + LEASE_CHECK_SECONDS))) == 1
+
+
+@pytest.mark.parametrize("round_trip_s", [0.0, 0.3, 0.7, 1.5, 6.0, 40.0])
+def test_a_lease_ends_however_long_a_confirmation_takes(member: Member, round_trip_s: float) -> None:
+    """Far members, slow disks and a backlog of storage all delay the answer. The proposal names its term."""
+    grant(member)
+    began, consensus = member.now + TTL_S + 1, Listener()
+    requests = OwnRequests(proposer(member), member.applier.headers, 1, consensus.channel)
+    asked: list[tuple[float, bytes]] = []
+    for turn in range(round(10 * round_trip_s) + 3):
+        now = began + turn / 10
+        while asked and asked[0][0] + round_trip_s <= now:
+            requests.answered(*chunks_of(asked.pop(0)[1]))
+        known = len(consensus.sent)
+        requests.send(now, leading_term=7)
+        asked += [(now, body) for kind, body in consensus.sent[known:] if kind == Kind.READ]
+    (chunk,) = (chunk for kind, body in consensus.sent if kind == Kind.PROPOSE for chunk in chunks_of(body))
+    assert len(expiries([chunk.commands])) == 1
+    assert chunk.number & TERM_BITS == term_mark(7)

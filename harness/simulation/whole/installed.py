@@ -34,12 +34,23 @@ class System:
         self.polls = SimpleNamespace(poll=Poll, epoll=Epoll)
         self.sockets = SimpleNamespace(socket=Link)
         self.zmq_context = Context
+        self.processes = Processes()
 
     def random_bytes(self, size: int) -> bytes:
         return current().rng.randbytes(size)
 
     def running_loop(self) -> Loop:
         return loops[current()]
+
+
+class Processes:
+    """The simulated processes by their pids."""
+
+    def getpid(self) -> int:
+        return current().pid
+
+    def cpu_seconds(self, pid: int) -> float:
+        return current().world.processes[pid - 1].cpu_seconds if pid else 0.0
 
 
 class Time:

@@ -2,8 +2,8 @@
 
 An event belongs to a process or to the world. While a process runs, `current()` returns it, and the simulated operating
 system asks it for the time, for random bytes and for the disk. Events of a busy or stopped process wait; events of an
-ended process are void. A process spends time only while it waits for a disk. Its clock then advances within the event,
-and its messages leave later.
+ended process are void. A process spends time only while it waits for a disk or works on a slow request. Its clock then
+advances within the event, and its messages leave later.
 """
 
 from __future__ import annotations
@@ -41,6 +41,7 @@ class World:
         self.trace = 0  # over the label and time of each event so far
         self.rng = random.Random(seed)
         self.process: Process | None = None
+        self.processes: list[Process] = []  # a pid is a position here, plus one
         self._heap: list[Planned] = []
         self._order = 0
 
@@ -118,6 +119,8 @@ class Process:
         self.clock = clock
         self.label = name.encode()
         self.rng = random.Random(f"{world.seed} {name}")
+        world.processes.append(self)
+        self.pid = len(world.processes)
         self.life = 0
         self.is_up = False
         self.paused_until = 0
@@ -127,7 +130,10 @@ class Process:
         self.steps_left = -1  # it dies at the last of these steps; negative: it does not
         self.on_end: Callable[[BaseException | None], None] = lambda _why: None
         self.after_event: Callable[[], None] = lambda: None
+        self.steps_at_start = -1  # `steps_left` of its next life
         self._busy_until = 0
+        self._worked = 0  # processor time, including the work that is still going on
+        self._works_until = 0
         self._held: list[tuple[int, Callable[..., None], tuple[Any, ...]]] = []  # events that came during a pause
 
     def time(self) -> float:
@@ -144,6 +150,16 @@ class Process:
         """Wait for `duration`."""
         self.ahead += duration
 
+    def work(self, duration: int) -> None:
+        """Compute for `duration`."""
+        self.spend(duration)
+        self._worked += duration
+        self._works_until = self.true_now
+
+    @property
+    def cpu_seconds(self) -> float:
+        return (self._worked - max(0, self._works_until - self.world.now)) / SECOND if self.is_up else 0.0
+
     def step(self) -> None:
         """Called before each action with an outside effect. The process may die here."""
         if self.steps_left > 0:
@@ -156,8 +172,8 @@ class Process:
         assert not self.is_up
         self.life += 1
         self.is_up = True
-        self.steps_left = -1
-        self._busy_until = self.world.now
+        self.steps_left, self.steps_at_start = self.steps_at_start, -1
+        self._busy_until = self._works_until = self.world.now
         self.fire(self.life, boot, ())
 
     def end(self, why: BaseException | None = None) -> None:
