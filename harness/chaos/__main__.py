@@ -26,7 +26,7 @@ from harness.releases import release
 
 REFUSALS_SHOWN = 5
 SUMMED = (
-    *("operations", "rounds_served", "unknown", "changes", "events"),
+    *("operations", "rounds_served", "unknown", "abandoned", "changes", "events"),
     *("watchers", "locks", "leases", "rights", "visits"),
 )
 

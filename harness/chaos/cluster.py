@@ -36,6 +36,7 @@ TOKEN_TTL_S: Final = 20
 BCRYPT: Final = "--bcrypt-cost=4"
 READY_WITHIN_S: Final = 120.0  # many tests may share the machine
 POLL_S: Final = 0.05
+TXN_OPS_MAX: Final = 2000  # for slow requests
 KNOBS: Final[Mapping[str, tuple[tuple[str, ...], ...]]] = {
     "ticks": ((), ("--heartbeat-interval", "50", "--election-timeout", "500"), ("--election-timeout", "2000")),
     "snapshots": ((), ("--snapshot-count", "500"), ("--snapshot-count", "5000")),
@@ -43,6 +44,7 @@ KNOBS: Final[Mapping[str, tuple[tuple[str, ...], ...]]] = {
     "compaction": ((), (), ("--auto-compaction-mode", "revision", "--auto-compaction-retention", "20000")),
     "batches": ((), ("--compaction-batch-limit", "10"), ("--compaction-batch-limit", "100")),
     "progress": (("--watch-progress-notify-interval", "1s"),),
+    "transactions": (("--max-txn-ops", str(TXN_OPS_MAX)),),
     "workers": ((), (), ("--api-workers", "2")),
 }
 
@@ -132,6 +134,11 @@ class Battlefield:
     @property
     def has_disks(self) -> bool:
         return self.nodes[0].disk is not None
+
+    @property
+    def election_s(self) -> float:
+        ticks = self.knobs["ticks"]
+        return int(ticks[-1]) / 1000 if ticks else 1.0
 
     def note(self, text: str) -> None:
         self.notes.append(f"{time.monotonic() - self.began:7.2f} {text}")

@@ -34,6 +34,7 @@ class Rule:
     jitter_s: float = 0.0
     loss: float = 0.0  # share of chunks that arrive only after a retransmission
     bytes_per_s: float = 0.0  # 0: no limit
+    is_distance: bool = False  # a delay that the election timeout allows for, so the members have to serve
 
 
 class Link:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from harness import servers
 from harness.chaos.cluster import Battlefield
 from harness.chaos.watchers import joined
+from harness.checking.abandoned import Abandoned, Acknowledged, check_order, check_terms
 from harness.checking.checker import check
 from harness.checking.history import Change, Fate, Operation, Txn
 from harness.checking.leases import Fenced, Holding, Leasing, check_leases, check_locks
@@ -45,10 +46,16 @@ class History:
     compacted: int  # highest revision that may have been compacted
     grants: list[Grant] = field(default_factory=list)
     visits: list[Visit] = field(default_factory=list)
+    abandoned: list[Abandoned] = field(default_factory=list)
+    acknowledged: list[Acknowledged] = field(default_factory=list)
+    is_of_one_version: bool = True  # versions up to 0.2.0 break the rules for abandoned writes
 
     def violations(self) -> Iterable[str]:
         """Violations by rule. Each list is short."""
         yield from check([*self.operations, *self.leased], self.log, self.ended(), self.txns)
+        if self.is_of_one_version:
+            yield from check_order(self.operations, self.log)
+            yield from check_terms(self.abandoned, self.acknowledged, self.log)
         yield from check_leases(self.leasings, self.log, self.seen_ns)
         yield from check_locks(self.holdings, self.fences, self.log)
         yield from check_rights(self.grants, self.visits)
@@ -87,7 +94,7 @@ class Record:
         tenants = (*clients.lodgers, *clients.lockers)
         watchings = [w for watcher in (*clients.collectors, *clients.watchers) for w in watcher.done]
         history = History(
-            [op for client in clients.registers for op in client.operations],
+            [op for client in (*clients.registers, *clients.impatient) for op in client.operations],
             [op for tenant in tenants for op in tenant.operations]
             + [op for guest in clients.guests for op in guest.operations],
             [txn for client in clients.registers for txn in client.txns],
@@ -100,6 +107,8 @@ class Record:
             ground.compacted,
             clients.warden.grants if clients.warden is not None else [],
             [visit for guest in clients.guests for visit in guest.visits],
+            [write for client in clients.impatient for write in client.abandoned],
+            [write for client in clients.impatient for write in client.acknowledged],
         )
         return cls(
             ground.seed, len(ground.nodes), seconds, lasted, history, faults, clients.crowd.failures, ground.knobs,
@@ -141,6 +150,7 @@ class Record:
             "rounds_served": self.rounds_served,
             "options": self.more,
             "unknown": fates[Fate.UNKNOWN.name],
+            "abandoned": len(history.abandoned),
             "changes": len(history.log),
             "events": sum(len(told.events) for watching in history.watchings for told in watching.told),
             "watchers": len(history.watchings),

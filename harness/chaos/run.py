@@ -13,11 +13,12 @@ from typing import Any, Final
 
 import grpc
 
-from harness.chaos import of_damage, of_machines, of_network, of_operators, of_processes
+from harness.chaos import of_damage, of_load, of_machines, of_network, of_operators, of_processes, of_starts
 from harness.chaos.calls import AsyncCaller, refusal
 from harness.chaos.cluster import Battlefield, battlefield
 from harness.chaos.crowd import Crowd
 from harness.chaos.faults import FAULTS, Fault, NotNow
+from harness.chaos.impatient import Impatient
 from harness.chaos.links import Rule
 from harness.chaos.people import Person, Stranger
 from harness.chaos.plan import Planned, draw
@@ -31,7 +32,8 @@ from harness.chaos.watchers import Collector, Watcher
 from harness.servers import Product
 from quorate.proto import rpc_pb2
 
-KINDS: Final = (of_damage, of_machines, of_network, of_operators, of_processes)  # importing them registers their faults
+# Importing these modules registers their faults.
+KINDS: Final = (of_damage, of_load, of_machines, of_network, of_operators, of_processes, of_starts)
 CLIENTS: Final = 48  # that use registers
 TIMEOUTS_S: Final = (1.0, 2.0, 8.0)
 RATE: Final = 3000.0  # operations per second, the goal of all clients together
@@ -50,6 +52,7 @@ class Clients:
 
     crowd: Crowd
     registers: list[Registers] = field(default_factory=list)
+    impatient: list[Impatient] = field(default_factory=list)
     lodgers: list[Lodger] = field(default_factory=list)
     lockers: list[Locker] = field(default_factory=list)
     watchers: list[Watcher] = field(default_factory=list)
@@ -60,7 +63,7 @@ class Clients:
 
     def work(self) -> Iterator[Coroutine[Any, Any, None]]:
         """The tasks of all clients that stop when the crowd stops."""
-        for register in self.registers:
+        for register in (*self.registers, *self.impatient):
             yield register.run()
         for tenant in (*self.lodgers, *self.lockers):
             yield tenant.run()
@@ -92,6 +95,7 @@ class Clients:
         for number, node in enumerate(ground.nodes):
             callers = [AsyncCaller(node.endpoint, worker) for _ in range(2)]
             clients.callers += callers
+            clients.impatient.append(Impatient(crowd, 4000 + number, callers[0]))
             clients.lodgers += [Lodger(crowd, 1000 + 10 * number + n, callers[0]) for n in range(2)]
             clients.lockers += [Locker(crowd, 2000 + 10 * number + n, callers[0]) for n in range(2)]
             clients.watchers += [Watcher(crowd, f"watcher {number}/{n}", callers[1]) for n in range(2)]
@@ -143,6 +147,7 @@ async def run(
                 task.cancel()
         _judge_failures(ground, clients)
         record = Record.made(ground, clients, faults, seconds, lasted)
+        record.history.is_of_one_version = earlier is None
         for caller in clients.callers:
             await caller.close()
         await asyncio.to_thread(record.judge)

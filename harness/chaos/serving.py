@@ -1,17 +1,18 @@
 """The rule of service: while a majority is healthy and connected, each of its members serves a write and a linearizable
-read in seconds.
+read in seconds, and leases that nobody renews end.
 
 A rejected request is always safe, so no other rule demands service. Faults of the other members must not matter.
-`harness/simulation/whole/serving.py` has the same rule for simulated clusters.
+`serving.py` and `expiring.py` in `harness/simulation/whole` have the same rules for simulated clusters.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from dataclasses import dataclass
-from itertools import combinations, permutations
+from itertools import combinations, cycle, permutations
 from typing import Any, Final
 
 import grpc
@@ -27,6 +28,7 @@ SETTLE_S: Final = 10.0  # for an election, and for members that have just starte
 ANSWER_S: Final = 25.0  # a machine that runs many tests needs seconds for an election
 CALL_S: Final = 5.0
 PAUSE_S: Final = 0.1
+TTL_S: Final = 3
 
 Pair = tuple[int, int]
 Ask = Callable[[int], Coroutine[Any, Any, None]]
@@ -108,10 +110,14 @@ async def watch(field: Battlefield) -> None:
     """Apply the rule to a cluster until cancelled."""
     failures: dict[int, str] = {}
 
+    granted: list[tuple[float, int]] = []
+
     async def ask(number: int) -> None:
-        await _serve(field, field.nodes[number], lambda text: failures.update({number: text}))
+        due = [lease for at, lease in granted if at < time.monotonic() - SETTLE_S / 2][-1:]
+        await _serve(field, field.nodes[number], due, lambda text: failures.update({number: text}))
 
     service = Service(len(field.nodes), ask)
+    granting = asyncio.create_task(_grant_leases(field, granted))
     try:
         while True:
             before = time.monotonic()
@@ -124,15 +130,30 @@ async def watch(field: Battlefield) -> None:
                 told = ", ".join(f"{field.nodes[number].name} ({failures.get(number)})" for number in late)
                 field.late(f"a majority is healthy, and a member of it does not serve: {told}")
     finally:
+        granting.cancel()
         service.close()
+
+
+async def _grant_leases(field: Battlefield, granted: list[tuple[float, int]]) -> None:
+    """Grant a lease each second, at the members in turn, and note the time and its id. Nobody renews it."""
+    for node in cycle(field.nodes):
+        with suppress(grpc.RpcError):
+            request = rpc_pb2.LeaseGrantRequest(TTL=TTL_S)
+            answer = await field.callers[node.name].unary("Lease/LeaseGrant", request, 2.0)
+            granted.append((time.monotonic(), answer.ID))
+        await asyncio.sleep(1.0)
 
 
 def sight(field: Battlefield) -> Sight:
     """The present state, as far as the faults of this run determine it."""
     links = {pair: field.network.link(*pair) for pair in permutations(range(len(field.nodes)), 2)}
+    well = frozenset(number for number, node in enumerate(field.nodes) if _is_well(node))
+    rules = [rule for link in links.values() for rule in link.rules]
+    if len(well) == len(field.nodes) and len(set(rules)) == 1 and rules[0].is_distance:
+        return Sight(len(field.nodes), well)  # only without other faults: an election over this distance takes long
     return Sight(
         len(field.nodes),
-        frozenset(number for number, node in enumerate(field.nodes) if _is_well(node)),
+        well,
         frozenset(pair for pair, link in links.items() if link.cut),
         frozenset(pair for pair, link in links.items() if link.rules and not link.cut),
     )
@@ -144,15 +165,18 @@ def _is_well(node: Member) -> bool:
     return is_undisturbed and has_own_clock and node.free_bytes() > ROOM_BYTES
 
 
-async def _serve(field: Battlefield, node: Member, failed: Callable[[str], None]) -> None:
-    """Put a key at this member and read it, until both succeed."""
+async def _serve(field: Battlefield, node: Member, due: list[int], failed: Callable[[str], None]) -> None:
+    """Put a key at this member and read it, until both succeed. Then wait for the end of the `due` leases."""
     put = rpc_pb2.PutRequest(key=b"served", value=node.name.encode())
-    calls: Iterable[tuple[str, Any]] = (("KV/Put", put), ("KV/Range", rpc_pb2.RangeRequest(key=b"served")))
+    calls: list[tuple[str, Any]] = [("KV/Put", put), ("KV/Range", rpc_pb2.RangeRequest(key=b"served"))]
+    calls += [("Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=lease)) for lease in due]
     for name, request in calls:
         while True:
             try:
-                await field.callers[node.name].unary(name, request, CALL_S)
-                break
+                answer = await field.callers[node.name].unary(name, request, CALL_S)
+                if not getattr(answer, "grantedTTL", 0):
+                    break
+                failed(f"a lease of {TTL_S} s that nobody renews is still there")
             except grpc.RpcError as error:
                 failed(f"{name}: {' '.join(refusal(error))}")
-                await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(PAUSE_S)

@@ -50,6 +50,9 @@ class Bug:
     links: Links = WIDE
     seconds: int = 6
     catchup_entries: int = 0  # entries that the log keeps for lagging members; 0: as drawn
+    think: int = 20 * MS  # of each client between two calls
+    is_far: bool = False  # the members are a second apart, there and back
+    says: str = ""  # part of the violation, if the bug is meant for one rule
     is_quick: bool = False  # `make test-all` tries it
 
     @property
@@ -60,13 +63,16 @@ class Bug:
 def plan_of(bug: Bug, seed: int) -> Plan:
     """A short run with only the faults and clients that matter for the bug."""
     plan = draw(seed, kinds=bug.kinds, length=bug.seconds * SECOND)
-    visitors = tuple(Visitor(n, kind, seed * 100 + n, 20 * MS) for n, kind in enumerate(bug.clients))
+    visitors = tuple(Visitor(n, kind, seed * 100 + n, bug.think) for n, kind in enumerate(bug.clients))
     lease_ttl = plan.lease_ttl if {"leases", "locks"} & {*bug.clients} else 0
     plan = plan.without(
         visitors=visitors, nodes=bug.nodes or plan.nodes, links=bug.links, lease_ttl=lease_ttl, rest=SECOND
     )
     if bug.catchup_entries:
         plan = plan.without(knobs={**plan.knobs, "catchup_entries": bug.catchup_entries})
+    if bug.is_far:
+        knobs = {**plan.knobs, "heartbeat_ms": 700, "election_ms": 7000}
+        plan = plan.without(knobs=knobs, weather={**plan.weather, "distance": 500 * MS})
     return with_people(plan, bug.users) if bug.users else plan
 
 
@@ -74,7 +80,10 @@ def notices(bug: Bug, seed: int, events_max: int = EVENTS_MAX) -> Outcome:
     """The outcome of a run with the bug. A violation proves something only if the same run without the bug succeeds."""
     with pytest.MonkeyPatch.context() as patch:
         bug.plant(patch)
-        return run_for(plan_of(bug, seed), events_max)
+        outcome = run_for(plan_of(bug, seed), events_max)
+    if bug.says not in outcome.violation:
+        outcome.violation = ""
+    return outcome
 
 
 def run_for(plan: Plan, events_max: int) -> Outcome:
@@ -94,6 +103,8 @@ NARROW: Final = Links(1, 5 * MS, 64)
 BEHIND: Final = ("full database", "kill storage")
 LATE: Final = ("stop a process", "delay", "kill api", "slow links inside")
 GROWING: Final = ("learner", "learner", "leader transfer", "leader transfer", "delay")
+FAILOVERS: Final = ("isolate the leader", "kill consensus")
+IMPATIENT: Final = ("impatient",) * 3
 ELECTIONS: Final = ("isolate the leader", "campaign", "kill consensus", "partition")
 
 BUGS: Final[tuple[Bug, ...]] = (
@@ -135,7 +146,7 @@ BUGS: Final[tuple[Bug, ...]] = (
         log.lost_entries_are_not_recognised_in_the_next_leaders_log,
         "jetcd's class",
         0,
-        ELECTIONS,
+        (*ELECTIONS, "stop the leader's storage"),  # a write is repeated only while its answer is outstanding
         nodes=3,
         is_quick=True,
     ),
@@ -254,6 +265,50 @@ BUGS: Final[tuple[Bug, ...]] = (
         nodes=3,
         links=Links(lag_entries_max=20),
         seconds=60,
+        is_quick=True,
+    ),
+    Bug(log.abandoned_writes_are_proposed_again, "here", 0, FAILOVERS, IMPATIENT, 3, is_quick=True),
+    Bug(
+        log.a_repeated_write_passes_a_newer_one,
+        "here",
+        6,
+        ("loss", *FAILOVERS),
+        IMPATIENT,
+        3,
+        says="behind its successor",
+    ),
+    Bug(
+        sick.a_slow_request_moves_the_leadership,
+        "here",
+        1,
+        ("slow requests",),
+        ("leases",),
+        3,
+        seconds=30,
+        think=SECOND,
+        is_quick=True,
+    ),
+    Bug(
+        sick.an_idle_leader_ignores_its_hung_storage,
+        "here",
+        1,
+        ("stop the leader's storage",),
+        ("leases",),
+        3,
+        seconds=30,
+        think=10 * SECOND,
+        is_quick=True,
+    ),
+    Bug(
+        sick.only_the_newest_confirmation_counts,
+        "here",
+        1,
+        ("compaction",),
+        ("leases", "stale"),
+        3,
+        seconds=90,
+        think=SECOND,
+        is_far=True,
         is_quick=True,
     ),
     Bug(sick.an_unwritten_sector_counts_as_rot, "here", 73, CUTS, SPARSE, 1, is_quick=True),

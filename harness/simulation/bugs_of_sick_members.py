@@ -5,15 +5,17 @@ SQLite's WAL-reset bug needs real threads, so `tests/storage/test_threads.py` pl
 
 from __future__ import annotations
 
+from dataclasses import replace
+from math import inf
 from typing import Any
 
 import pytest
 
-from quorate.consensus import forgotten, handshake, histories, wal_format
+from quorate.consensus import fitness, forgotten, handover, handshake, histories, wal_format
 from quorate.consensus.fitness import Facts, Fitness
 from quorate.consensus.raft import replication
 from quorate.consensus.raft.core import RaftCore
-from quorate.storage import commits
+from quorate.storage import commits, own_requests
 
 Patch = pytest.MonkeyPatch
 
@@ -70,3 +72,19 @@ def a_membership_newer_than_the_log_is_accepted(patch: Patch) -> None:
 def a_leader_ignores_what_its_database_applied(patch: Patch) -> None:
     """It sends no image beyond its commit index, which cannot grow until the follower has that image."""
     patch.setattr(RaftCore, "recall_commit", lambda *_: None)
+
+
+def a_slow_request_moves_the_leadership(patch: Patch) -> None:
+    """A busy storage counts as one that stands still, although every member has the same work."""
+    patch.setattr(fitness, "BUSY_SHARE", inf)
+
+
+def an_idle_leader_ignores_its_hung_storage(patch: Patch) -> None:
+    """Storage is judged only while a write waits, although it also has to end leases."""
+    facts_of = handover.facts_of
+    patch.setattr(handover, "facts_of", lambda driver, now: replace(facts_of(driver, now), needs_storage=False))
+
+
+def only_the_newest_confirmation_counts(patch: Patch) -> None:
+    """Far members answer each question after the next one was sent, so no lease ends."""
+    patch.setattr(own_requests, "QUESTIONS_MAX", 1)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from quorate.api.calls import lanes
 from quorate.consensus import proposals, reads, segments, storage_stream, wal
 from quorate.consensus.positions import Positions
 from quorate.consensus.raft.messages import Entry, HardState
@@ -108,23 +109,22 @@ def reads_do_not_wait_for_their_read_index(patch: Patch) -> None:
 
 def forwarded_entries_are_proposed_again(patch: Patch) -> None:
     """Under a new leader, all forwarded entries are forwarded again, committed or not."""
-    held = proposals.Proposals.propose_held
+    propose = proposals.Proposals.propose_open
 
-    def propose_held(self: Any, propose: Any, term: int) -> None:
-        for header in list(self._sent):
-            for waiting in self._forget(header):
-                self._hold(waiting)
-        held(self, propose, term)
+    def propose_open(self: Any, term: int, now: float, is_sole_voter: bool) -> None:
+        while self._is_after(term):
+            self._hold(self._withdraw(next(iter(self._sent))))
+        propose(self, term, now, is_sole_voter)
 
-    patch.setattr(proposals.Proposals, "propose_held", propose_held)
+    patch.setattr(proposals.Proposals, "propose_open", propose_open)
 
 
 def lost_entries_are_not_recognised_in_the_next_leaders_log(patch: Patch) -> None:
     """They are proposed again although the next leader had and committed them."""
     settle = proposals.Proposals.settle
 
-    def blind(self: Any, committed: Any) -> bool:
-        return settle(self, [entry._replace(payload=b"") for entry in committed])
+    def blind(self: Any, committed: Any) -> None:
+        settle(self, [entry._replace(payload=b"") for entry in committed])
 
     patch.setattr(proposals.Proposals, "settle", blind)
 
@@ -170,3 +170,14 @@ def removed_members_stay_in_the_membership(patch: Patch) -> None:
         return replace(changed, removed=frozenset(), members={**self.members, **changed.members})
 
     patch.setattr(Membership, "with_conf", kept)
+
+
+def abandoned_writes_are_proposed_again(patch: Patch) -> None:
+    """The api worker vouches for a command although its client has given up."""
+    patch.setattr(lanes.Waiting, "remove_unwanted", lambda _self, _now: [])
+
+
+def a_repeated_write_passes_a_newer_one(patch: Patch) -> None:
+    """Nothing orders a lost entry before the newer chunks of its member."""
+    abandoned_writes_are_proposed_again(patch)
+    patch.setattr(proposals.Proposals, "_drops", lambda *_: False)

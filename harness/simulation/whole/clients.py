@@ -10,11 +10,13 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from harness.checking.abandoned import Abandoned
 from harness.checking.history import Fate, Kind, Operation, Txn
 from harness.checking.leases import Fenced, Leasing, Renewal
 from harness.checking.rights import NEVER, Grant, Visit
 from harness.simulation.whole.people import UNAUTHORIZED, WORKER, Person
 from harness.simulation.whole.world import MS, SECOND
+from quorate.api.calls.protocols import Cancel
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.kv_pb2 import KeyValue
 from quorate.wire import errors
@@ -26,7 +28,6 @@ if TYPE_CHECKING:
     from harness.simulation.whole.node import SimNode
     from harness.simulation.whole.plan import Visitor
 
-PATIENCE = (SECOND // 5, SECOND, 12 * SECOND)
 SPARSE_BYTES = 1536  # three sectors
 OK = 0
 LOST = -1  # the connection ended, or the client gave up
@@ -41,6 +42,7 @@ class Histories:
     def __init__(self) -> None:
         self.operations: list[Operation] = []
         self.txns: list[Txn] = []
+        self.abandoned: list[Abandoned] = []
         self.leasings: list[Leasing] = []
         self.fences: list[Fenced] = []
         self.leased: set[bytes] = set()  # keys that were put under a lease
@@ -54,6 +56,8 @@ class Histories:
 
 class Client:
     """The common part of all clients: a node, and calls that end exactly once."""
+
+    PATIENCE: tuple[int, ...] = (SECOND // 5, SECOND, 12 * SECOND)
 
     def __init__(self, cluster: SimCluster, visitor: Visitor, histories: Histories) -> None:
         self.cluster = cluster
@@ -108,11 +112,16 @@ class Client:
         return b"key/%02d" % self.rng.randrange(self.cluster.plan.keys)
 
     def call(self, op: Op, request: bytes, answered: Answered, lane: str = "writes") -> None:
-        """Make a call. `answered(code, text, body)` runs once, with LOST if no answer came."""
+        """Make a call. `answered(code, text, body)` runs once, with LOST if no answer came.
+
+        Every other call has a deadline; the rest are cancelled when the client's patience ends.
+        """
         api = self.node.api
         self.calls += 1
         self.histories.open_calls += 1
         is_done = False
+        has_deadline = self.calls % 2 == 0
+        cancels: list[Cancel | None] = []
 
         def done(code: int, text: str, body: bytes) -> None:
             nonlocal is_done
@@ -135,14 +144,14 @@ class Client:
         def ask() -> None:
             ring = api.ring
             assert ring is not None
-            expires_at = ring.now() + patience / SECOND if patience < 5 * SECOND else None
+            expires_at = ring.now() + patience / SECOND if has_deadline else None
 
             def send(code: int, text: str, identity: bytes) -> None:
-                if code:
+                if code or is_done:
                     done(code, text, b"")
                     return
                 try:
-                    ring.add(getattr(ring, lane), op, request, done, expires_at, identity)
+                    cancels.append(ring.add(getattr(ring, lane), op, request, done, expires_at, identity))
                 except CallFailed as failure:
                     done(failure.error.code, failure.error.text, b"")
 
@@ -151,10 +160,19 @@ class Client:
             else:
                 self.person.enter(api, send)
 
-        patience = self.rng.choice(PATIENCE)
+        def cancel() -> None:
+            for each in filter(None, cancels):
+                each()
+
+        def give_up() -> None:
+            if not is_done:
+                api.process.at(self.world.now, cancel)
+                done(LOST, "gave up", b"")
+
+        patience = self.rng.choice(self.PATIENCE)
         api.on_end[self.number] = lambda: done(LOST, "connection lost", b"")
         api.process.at(self.world.now, ask)
-        self.world.after(patience + 5 * SECOND, done, LOST, "gave up", b"")
+        self.world.after(patience + 5 * SECOND * has_deadline, give_up)
 
 
 def fate_of(code: int, text: str) -> Fate:
@@ -178,7 +196,7 @@ class Keys(Client):
         kind, key = self.rng.choice(self.KINDS), self.key()
         value = self.value() if kind in (Kind.PUT, Kind.CAS) else b""
         expected = self._known.get(key, 0)
-        connection, invoked = self.connection, self.world.now
+        node, connection, invoked = self.node, self.connection, self.world.now
 
         def answered(code: int, text: str, body: bytes) -> None:
             fate = fate_of(code, text)
@@ -190,10 +208,14 @@ class Keys(Client):
                 self.histories.operations.append(Operation(*at, revision, succeeded, *seen))
             elif kind not in (Kind.GET, Kind.STALE_GET):
                 self.histories.operations.append(Operation(*at))
+                self.failed(self.histories.operations[-1], node)
             self._next()
 
         op, request, lane = make_request(kind, key, value, expected)
         self.call(op, request.SerializeToString(), answered, lane)
+
+    def failed(self, operation: Operation, node: SimNode) -> None:
+        """Called after a write at `node` ended without an acknowledgement."""
 
 
 class Stale(Keys):

@@ -51,8 +51,10 @@ class SimCluster:
         self.may_fail = False  # an active fault may end a process
         self.may_rot = False
         self.rounds_served = 0  # in which all members of a healthy majority served (`serving.py`)
+        self.leases_judged = 0  # that had to end during the faults, and did (`expiring.py`)
         self.is_changing = False
         self.is_resting = False  # no fault starts, because one member has lost more than Raft permits
+        self.disturbed_at = 0  # end of the last fault that may change the leader
         self.refusals: list[str] = []
         self.signer = signer(base) if plan.users == "jwt" else None
         self.faults_done: dict[str, int] = {}
@@ -148,7 +150,7 @@ class SimCluster:
             node.clock.change(1.0)
             for host in node.hosts:
                 host.process.resume()
-                host.process.steps_left = -1
+                host.process.steps_left = host.process.steps_at_start = -1
             self.world.after(SECOND, node.start)
 
     def has_converged(self) -> bool:

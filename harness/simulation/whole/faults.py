@@ -13,6 +13,7 @@ from harness.simulation.whole.config import NodeKnobs, peer_url
 from harness.simulation.whole.forgetting import forget
 from harness.simulation.whole.last_copy import leave_last_copy
 from harness.simulation.whole.people import root_of
+from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
 from harness.simulation.whole.rot import turn_a_bit
 from harness.simulation.whole.versions import another_version, new_feature
 from harness.simulation.whole.world import MS, SECOND, Process
@@ -27,6 +28,12 @@ if TYPE_CHECKING:
 LOST: Final = -1  # no answer came
 MINUTE: Final = 60 * SECOND
 PARTS: Final = ("consensus", "storage", "watch", "api")
+DOWN: Final = SECOND // 10  # before a bad start
+AT_A_START: Final = (
+    *(f"kill {part}" for part in PARTS), "stop a process", "stop a node", "power loss of a node", "isolate a node",
+    "failing fsync", "full log disk", "full database", "slow disk",
+)  # fmt: skip
+NO_CAUSE_FOR_AN_ELECTION: Final = ("slow requests", "compaction", "defragmentation")
 
 
 class Attack:
@@ -538,6 +545,33 @@ def read_around_a_stop(attack: Attack) -> None:
         attack.world.after(MS // 2, attack.stop, leader.consensus.process, attack.duration)
 
 
+def slow_requests(attack: Attack) -> None:
+    """A job that keeps the storage of every member busy for a third of the time."""
+    request = rpc.PutRequest(key=SLOW_KEY).SerializeToString()
+
+    def send() -> None:
+        if not attack.cluster.world_calm:
+            ask(attack.rng.choice(attack.cluster.members()), Op.PUT, request, "writes")
+
+    for at in range(0, attack.duration, 3 * slow_request_time(attack.cluster.plan)):
+        attack.world.after(at, send)
+
+
+def bad_start(attack: Attack) -> None:
+    """Restart a machine, and let another fault strike it before, at or just after its start."""
+    node, rng = attack.node, attack.rng
+    node.crash(rng.random() < 0.5, DOWN)
+    if rng.random() < 0.3:
+        rng.choice(node.hosts).process.steps_at_start = rng.randint(1, 30)
+        return
+
+    def strike(kind: str) -> None:
+        if not (attack.cluster.is_resting or attack.cluster.world_calm):
+            ATTACKS[kind](attack)
+
+    attack.world.after(DOWN + rng.choice((-1, 1, MS, 20 * MS, 300 * MS)), strike, rng.choice(AT_A_START))
+
+
 ATTACKS: Final[dict[str, Callable[[Attack], None]]] = {
     **{f"kill {part}": kill(part) for part in PARTS},
     "die at a step": die_at_a_step,
@@ -556,6 +590,7 @@ ATTACKS: Final[dict[str, Callable[[Attack], None]]] = {
     "ring partition": ring_partition,
     "bridge partition": bridge_partition,
     "isolate the leader": lambda attack: attack.split([attack.leader()]),
+    "isolate a node": lambda attack: attack.split([attack.node]),
     "clogged links": lambda attack: clog(attack, attack.some_nodes(), attack.world.now + attack.duration),
     "swizzle": swizzle,
     "loss": weather(loss=0.3),
@@ -583,6 +618,8 @@ ATTACKS: Final[dict[str, Callable[[Attack], None]]] = {
     "replace a member": replace_a_member,
     "learner": add_learner,
     "read around a stop": read_around_a_stop,
+    "slow requests": slow_requests,
+    "bad start": bad_start,
 }
 
 
@@ -591,4 +628,6 @@ def attack(cluster: SimCluster, fault: Fault) -> None:
     if cluster.is_resting:
         return
     cluster.count(fault.kind)
+    if fault.kind not in NO_CAUSE_FOR_AN_ELECTION:
+        cluster.disturbed_at = max(cluster.disturbed_at, cluster.world.now + fault.duration)
     ATTACKS[fault.kind](Attack(cluster, fault))

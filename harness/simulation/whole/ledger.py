@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from zlib import crc32
 
+from harness.checking.abandoned import Acknowledged
 from harness.checking.history import Change
 from harness.simulation.whole.world import SECOND, Violation
 from quorate.consensus.frames import PeerMessage
@@ -80,6 +81,7 @@ class Ledger:
         self.revision = 1
         self.compact_revision = 0  # below it, a member may have dropped superseded records
         self.times: list[int] = [0, 0]  # for each revision, when the first member applied it
+        self.written: list[Acknowledged] = []  # each revision with the term of its entry
         self.reigns: dict[int, int] = {}  # for each term, when the first member applied an entry of it
         self._commit: dict[int, int] = {}  # by node, in the current life of its consensus
         self._last: dict[int, int] = {}  # by node, the end of its log after the previous event
@@ -237,7 +239,7 @@ class Ledger:
             apply(body)
             demand(marks.applied_index == max(index, before), "an entry was not applied")
             if len(rows) > count:
-                self._note_rows(node, rows[count:])
+                self._note_rows(node, rows[count:], term)
             self.compact_revision = max(self.compact_revision, service.state.store.compact_revision)
 
         service._apply = applied  # type: ignore[method-assign]
@@ -260,7 +262,7 @@ class Ledger:
 
         lessor.expire = expired  # type: ignore[method-assign]
 
-    def _note_rows(self, node: SimNode, rows: Sequence[Row]) -> None:
+    def _note_rows(self, node: SimNode, rows: Sequence[Row], term: int) -> None:
         """All members write the same records, byte for byte. The first one to write a record defines it."""
         for record, previous, key, blob in rows:
             # Whether the record still refers to its tombstone depends on how far the member has compacted.
@@ -276,6 +278,7 @@ class Ledger:
             if revision > self.revision:
                 self.revision = revision
                 self.times.append(node.cluster.world.now)
+                self.written.append(Acknowledged(revision, term))
             value = None
             if not record & 1:
                 value = KeyValue.FromString(key_value_of(blob)).value

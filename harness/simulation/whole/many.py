@@ -20,7 +20,18 @@ from harness.simulation.whole.run import run
 from harness.simulation.whole.world import SECOND
 
 Line = dict[str, Any]  # the figures of one seed
-SUMMED = ("events", "checks", "simulated_us", "operations", "answered", "told", "visits", "served")
+SUMMED = (
+    "events",
+    "checks",
+    "simulated_us",
+    "operations",
+    "answered",
+    "told",
+    "visits",
+    "served",
+    "expired",
+    "abandoned",
+)
 REPLAY = "make sim SEED={seed}"
 
 
@@ -88,7 +99,9 @@ def sum_up(lines: list[Line]) -> int:
         f"lives, {len(failed)} failed; {total['simulated_us'] / SECOND / 3600:.2f} simulated hours, "
         f"{total['events']} events, {total['checks']} checks, {sum(faults.values())} faults of {len(faults)} kinds, "
         f"{total['operations']} operations judged, {total['told']} events told to watchers, "
-        f"{total['visits']} calls judged by rights, {total['served']} rounds of service; {total['cpu_s']:.0f} s of "
+        f"{total['visits']} calls judged by rights, {total['served']} rounds of service, "
+        f"{total['expired']} leases that ended on time, {total['abandoned']} abandoned writes; "
+        f"{total['cpu_s']:.0f} s of "
         f"processor time, {total['events'] / max(total['cpu_s'], 1e-9):.0f} events/s; SQLite {', '.join(versions)}"
     )
     for kind, number in sorted(faults.items()):

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 # Streams between members repeat nothing. Raft tolerates repeated messages, but a forwarded proposal must arrive only
-# once.
+# once, and in the order of its stream.
 _ONCE = (Forward, Call, CallReply)
 REDIAL = 2 * SECOND  # between two attempts of a removed member to connect
 
@@ -29,6 +29,7 @@ class Weather:
     loss: float = 0.0
     duplication: float = 0.0
     delay_max: int = 300
+    distance: int = 0  # added to each delay
     reordering: float = 0.0  # chance that a message is delayed ten times as long
 
 
@@ -41,6 +42,7 @@ class SimNetwork:
         self.rng = random.Random(f"{world.seed} network")
         self.cut: dict[tuple[int, int], int] = {}  # link: time when it works again
         self.clogged: dict[tuple[int, int], int] = {}  # link: time when everything held back arrives at once
+        self._forwarded: dict[tuple[int, int], int] = {}  # link: arrival of its last forwarded proposal
         self.by_id: dict[int, SimNode] = {}
         self.encodes = encodes
         self.sent = self.lost = 0
@@ -67,7 +69,9 @@ class SimNetwork:
             delay = 20 + below(rng, weather.delay_max)
             if weather.reordering and rng.random() < weather.reordering:
                 delay *= 10
-            arrival = max(at + delay, self.clogged.get(link, 0) + delay)
+            arrival = max(at, self.clogged.get(link, 0)) + delay + weather.distance
+            if type(message) is Forward:
+                arrival = self._forwarded[link] = max(arrival, self._forwarded.get(link, 0))
             self.world.at(arrival, self._deliver, link, receiver, message)
 
     def _deliver(self, link: tuple[int, int], receiver: SimNode, message: PeerMessage) -> None:

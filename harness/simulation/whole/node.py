@@ -18,6 +18,7 @@ from harness.simulation.whole.courier import SimSnapshots, write_image
 from harness.simulation.whole.disk import Disk
 from harness.simulation.whole.loop import Future, Loop, new_loop
 from harness.simulation.whole.network import NodeNetwork
+from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
 from harness.simulation.whole.rot import Asking, Waits
 from harness.simulation.whole.world import MS, SECOND, Clock, Died, Process, Violation
 from quorate.api.calls.identities import Callers
@@ -206,6 +207,7 @@ class StorageHost(TurnHost):
         super().__init__(node, "storage")
         self.state: State | None = None
         self.service: Storage | None = None
+        self.opened_at = 0  # when the database was opened, which restarts the time of its leases
         self.is_full = False
         self.failing = 0.0  # probability that one of SQLite's `failing_calls` fails
         self.failing_calls: tuple[str, ...] = ()
@@ -251,7 +253,21 @@ class StorageHost(TurnHost):
         endpoint = Endpoint(config.run_path, Address(Part.STORAGE))
         self.service = Storage(self.state, endpoint, config, system.clock, logs.named("storage"), is_anew=is_anew)
         node.cluster.ledger.watch_storage(node, self.service)
+        self._take_time(self.service)
+        self.opened_at = process.true_now
         self.serve(endpoint)
+
+    def _take_time(self, service: Storage) -> None:
+        """Let slow requests take their time, which differs between members by a factor of up to three."""
+        apply = service._apply
+
+        def slowly(body: bytes) -> None:
+            applied_index = service.state.database.marks.applied_index
+            apply(body)
+            if service.state.database.marks.applied_index > applied_index and SLOW_KEY in body:
+                self.process.work(int(slow_request_time(self.node.cluster.plan) * self._dice.uniform(0.5, 1.5)))
+
+        service._apply = slowly  # type: ignore[method-assign]
 
     def _guard_space(self, state: State) -> None:
         """Let transactions fail while the disk is full, and record the part of the WAL that a checkpoint has synced."""

@@ -29,6 +29,11 @@ FORGETFUL = 0.3  # share of seeds with disks that return to an earlier state
 UPGRADED = 0.15  # share of seeds that begin with version 0.1.0
 SICKLY = 0.2  # share of seeds with long faults of one member, during which the others have to serve
 SICKNESSES = ("stop the leader's storage", "full database", "full log disk")
+IMPATIENT = 0.4  # share of seeds with clients that give up quickly
+BURDENED = 0.2  # share of seeds with requests that are slow on every member
+DISTANT = 0.25  # share of long lives with round trips of up to a second
+BAD_STARTS = 0.3  # share of seeds in which faults strike members that are starting
+SLOW_KEY = b"slow/request"  # a put of this key is a slow request
 PEOPLED = 0.3
 SPARSE = 0.1
 FAILING = 0.2
@@ -87,6 +92,7 @@ class Plan:
     rest: int = 10 * SECOND  # without faults and clients at the end, beside what leases need
     links: Links = WIDE
     users: str = ""  # "simple" or "jwt", the kind of tokens; empty: auth is off
+    founding_faults: tuple[Fault, ...] = ()  # `at` counts from the first start of the founders
     is_upgraded: bool = False  # the founders begin with version 0.1.0
 
     @property
@@ -172,7 +178,55 @@ def draw_surroundings(plan: Plan) -> Plan:
         duration = (SECOND // 5, 2 * SECOND) if not plan.is_life else (2 * SECOND, 30 * SECOND)
         more = [Fault(at, rng.choice(OF_SQLITE), rng.choice(duration), rng.getrandbits(32)) for at in times]
         plan = plan.without(faults=tuple(sorted((*plan.faults, *more))))
-    return with_versions(with_losses(with_sicknesses(plan)))
+    plan = with_versions(with_losses(with_sicknesses(plan)))
+    return with_bad_starts(with_distance(with_slow_requests(with_impatience(plan))))
+
+
+def with_impatience(plan: Plan, share: float = IMPATIENT) -> Plan:
+    """Add two clients to some plans that give up their writes after a fraction of a second."""
+    rng = random.Random(f"impatience {plan.seed}")
+    if rng.random() >= share:
+        return plan
+    think = max(20 * MS, plan.length // 300)
+    more = tuple(Visitor(200 + number, "impatient", rng.getrandbits(32), think) for number in range(2))
+    return plan.without(visitors=plan.visitors + more)
+
+
+def slow_request_time(plan: Plan) -> int:
+    """The mean time of a slow request: more than two election timeouts, where requests may take so long."""
+    return min(int(2.5 * plan.knobs["election_ms"] * MS), 3 * SECOND)
+
+
+def with_slow_requests(plan: Plan, share: float = BURDENED) -> Plan:
+    """Add slow requests to some plans, for half of their length."""
+    rng = random.Random(f"slow requests {plan.seed}")
+    if rng.random() >= share:
+        return plan
+    burden = Fault(rng.randrange(SECOND, plan.length // 2), "slow requests", plan.length // 2, rng.getrandbits(32))
+    return plan.without(faults=tuple(sorted((*plan.faults, burden))))
+
+
+def with_distance(plan: Plan, share: float = DISTANT) -> Plan:
+    """Move the members of some plans apart, by up to a tenth of the election timeout there and back."""
+    rng = random.Random(f"distance {plan.seed}")
+    if rng.random() >= share or plan.knobs["election_ms"] < 5000:
+        return plan
+    distance = int(plan.knobs["election_ms"] * MS // 20 * rng.uniform(0.6, 1.0))
+    return plan.without(weather={**plan.weather, "distance": distance})
+
+
+def with_bad_starts(plan: Plan, share: float = BAD_STARTS) -> Plan:
+    """Add faults to some plans that strike a member in its first moments, also while the cluster is founded."""
+    rng = random.Random(f"starts {plan.seed}")
+    if rng.random() >= share:
+        return plan
+
+    def bad_starts(before: int) -> list[Fault]:
+        times = [rng.randrange(before) for _ in range(rng.randint(1, 3))]
+        return [Fault(at, "bad start", rng.choice((SECOND // 5, 2 * SECOND)), rng.getrandbits(32)) for at in times]
+
+    founding = tuple(sorted(bad_starts(2 * plan.knobs["election_ms"] * MS)))
+    return plan.without(faults=tuple(sorted((*plan.faults, *bad_starts(plan.length)))), founding_faults=founding)
 
 
 def with_sicknesses(plan: Plan) -> Plan:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from hashlib import blake2b
 
+from harness.checking.abandoned import check_order, check_terms
 from harness.checking.checker import check
 from harness.checking.history import Fate, Kind
 from harness.checking.leases import check_leases, check_locks
@@ -13,7 +14,9 @@ from harness.checking.rights import check_rights
 from harness.checking.watches import Log, Watching, check_watch
 from harness.simulation.whole.clients import Client, Histories, Keys, Leases, Locks, Sparse, Stale, Transactions
 from harness.simulation.whole.cluster import SimCluster, simulated
+from harness.simulation.whole.expiring import Expiry
 from harness.simulation.whole.faults import attack
+from harness.simulation.whole.impatient import Impatient
 from harness.simulation.whole.ledger import demand
 from harness.simulation.whole.plan import Plan, Visitor
 from harness.simulation.whole.serving import Service
@@ -25,6 +28,7 @@ CLIENTS: dict[str, type[Client]] = {
     "keys": Keys,
     "stale": Stale,
     "sparse": Sparse,
+    "impatient": Impatient,
     "transactions": Transactions,
     "leases": Leases,
     "locks": Locks,
@@ -52,6 +56,8 @@ class Outcome:
     told: int = 0  # events that watchers received
     visits: int = 0  # calls that were checked by the rules of rights
     served: int = 0  # how often all members of a healthy majority had to serve, and did
+    expired: int = 0  # leases that had to end during the faults, and did
+    abandoned: int = 0  # writes that were judged by the term in which they were given up
 
 
 def run(plan: Plan) -> Outcome:
@@ -71,7 +77,8 @@ def run(plan: Plan) -> Outcome:
         outcome.faults = cluster.faults_done
         outcome.told = sum(len(told.events) for watching in watched for told in watching.told)
         outcome.visits = len(histories.visits)
-        outcome.served = cluster.rounds_served
+        outcome.served, outcome.expired = cluster.rounds_served, cluster.leases_judged
+        outcome.abandoned = len(histories.abandoned)
         seen = (histories.operations, histories.txns, histories.visits)
         everything = (world.trace, ledger.log, *seen, outcome.violation)
         outcome.digest = blake2b(repr(everything).encode(), digest_size=8).hexdigest()
@@ -82,7 +89,11 @@ def _live(cluster: SimCluster, plan: Plan, histories: Histories, watched: list[W
     world = cluster.world
     cluster.start()
     patience = (RECOVERY + plan.knobs["election_ms"] // 50) * SECOND
-    demand(world.run(patience, cluster.has_converged), "the cluster never came up")
+    for fault in plan.founding_faults:
+        world.at(fault.at, attack, cluster, fault)
+    if plan.founding_faults:
+        world.run(max(fault.at + fault.duration for fault in plan.founding_faults) + SECOND)
+    demand(world.run(world.now + patience, cluster.has_converged), "the cluster never came up")
     began = world.now
     clients: list[Client] = []
     watchers: list[Watcher] = []
@@ -97,6 +108,7 @@ def _live(cluster: SimCluster, plan: Plan, histories: Histories, watched: list[W
         watcher.begin()
     service = Service(cluster, histories)
     service.begin()
+    Expiry(cluster).begin()
     for fault in plan.faults:
         world.at(began + fault.at, attack, cluster, fault)
     world.run(began + plan.length)
@@ -165,6 +177,8 @@ def judge(cluster: SimCluster, histories: Histories, watched: list[Watching]) ->
     ledger = cluster.ledger
     log = ledger.log
     found = check(histories.operations, log, histories.leased, histories.txns)
+    found += check_order(histories.operations, log)
+    found += check_terms(histories.abandoned, ledger.written, log)
     facts = Log(log)
     for watching in watched:
         found += check_watch(watching, facts, ledger.compact_revision)

@@ -128,7 +128,7 @@ def well_majority(cluster: SimCluster) -> set[SimNode]:
     """All healthy voters if they are a majority, and no other member is connected to only some of them."""
     weather, network = cluster.network.weather, cluster.network
     election = cluster.plan.knobs["election_ms"] * MS
-    delay = weather.delay_max * (10 if weather.reordering else 1)
+    delay = weather.delay_max * (10 if weather.reordering else 1) + weather.distance
     if buses[0].slowness > 1 or weather.loss > LOSS_MAX or delay * 5 > election:
         return set()
     members = cluster.members()
