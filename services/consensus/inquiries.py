@@ -1,7 +1,8 @@
 """Requests on the peer port that need more than the membership: etcd's /members/hashkv and /members/promote.
 
-Each request is answered in its own thread, which waits for the result of the loop or of storage. The requests run with
-the node's own rights, because only members and holders of a member's certificate reach the peer port.
+Each request is answered in its own thread, which waits for the result of the loop or of storage. The hash is computed
+with the node's own rights. A promotion needs root's token while auth is enabled, as in etcd. It has to be a simple
+token, because only api verifies a JWT. Members do not use this path: they forward promotions over their streams.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from quorate.consensus.handshake import Request, answer, pack_response
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
-from quorate.wire.identity import NODE
+from quorate.wire.identity import NODE, Need
 from quorate.wire.messages import (
     CONSENSUS_WORKER,
     ClusterOp,
@@ -38,7 +39,7 @@ TEXT: Final = "text/plain; charset=utf-8"
 JSON: Final = "application/json"
 ETCD: Final = "etcdserver: "
 
-Outcome = Message | EtcdError
+Outcome = Message | bytes | EtcdError  # storage answers with bytes
 Perform = Callable[[ClusterOp, bytes, Callable[[Outcome], None]], None]
 
 
@@ -77,11 +78,11 @@ class Inquiries:
             revision = int(json.loads(body).get("revision", 0))
         except (ValueError, TypeError, AttributeError):
             return self._refused(HTTPStatus.BAD_REQUEST, "error unmarshalling request")
-        outcome = self._wait(partial(self._ask_storage, rpc.HashKVRequest(revision=revision)))
+        outcome = self._ask(Op.HASH_KV, rpc.HashKVRequest(revision=revision).SerializeToString(), NODE)
         if isinstance(outcome, EtcdError):
             return self._refused(HTTPStatus.BAD_REQUEST, outcome.text.removeprefix(ETCD))
-        assert isinstance(outcome, rpc.HashKVResponse)
-        header = outcome.header
+        hashed = rpc.HashKVResponse.FromString(outcome)
+        header = hashed.header
         place = {
             "cluster_id": header.cluster_id,
             "member_id": header.member_id,
@@ -89,9 +90,9 @@ class Inquiries:
             "raft_term": header.raft_term,
         }
         found = {
-            "hash": outcome.hash,
-            "compact_revision": outcome.compact_revision,
-            "hash_revision": outcome.hash_revision,
+            "hash": hashed.hash,
+            "compact_revision": hashed.compact_revision,
+            "hash_revision": hashed.hash_revision,
         }
         return self._packed({"header": _without_zeros(place), **_without_zeros(found)})
 
@@ -102,7 +103,8 @@ class Inquiries:
         if not text.isdigit() or int(text) >= 1 << 64:
             return self._refused(HTTPStatus.NOT_FOUND, f"member {text} not found in cluster")
         body = rpc.MemberPromoteRequest(ID=int(text)).SerializeToString()
-        outcome = self._wait(lambda done: self._perform(ClusterOp.MEMBER_PROMOTE, body, done))
+        refusal = self._refusal_of(request.headers.get("authorization", ""))
+        outcome = refusal or self._wait(lambda done: self._perform(ClusterOp.MEMBER_PROMOTE, body, done))
         if isinstance(outcome, EtcdError):
             if outcome == errors.MEMBER_NOT_FOUND:
                 return self._refused(HTTPStatus.NOT_FOUND, "membership: ID not found")
@@ -112,6 +114,20 @@ class Inquiries:
             }
             return self._refused(statuses.get(outcome, HTTPStatus.INTERNAL_SERVER_ERROR), outcome.text)
         return self._packed([member.as_json() for member in self._driver.membership.ordered()])
+
+    def _refusal_of(self, token: str) -> EtcdError | None:
+        """The error for a caller that may not change the members; None if it may."""
+        identity = self._ask(Op.TOKEN, token.removeprefix("Bearer ").encode(errors="replace"), b"") if token else b""
+        if isinstance(identity, EtcdError):
+            return identity
+        verdict = self._ask(Op.PERMISSION, bytes((Need.ADMIN,)), identity)
+        return verdict if isinstance(verdict, EtcdError) else None
+
+    def _ask(self, op: Op, body: bytes, identity: bytes) -> bytes | EtcdError:
+        """The answer of this member's storage."""
+        outcome = self._wait(partial(self._ask_storage, pack_command(op, body, identity)))
+        assert not isinstance(outcome, Message)
+        return outcome
 
     def _wait(self, begin: Callable[[Callable[[Outcome], None]], None]) -> Outcome:
         """Call `begin` in the loop and wait for its result; TIMEOUT after the limit for requests."""
@@ -131,13 +147,12 @@ class Inquiries:
         except TimeoutError:
             return errors.TIMEOUT
 
-    def _ask_storage(self, request: rpc.HashKVRequest, done: Callable[[Outcome], None]) -> None:
+    def _ask_storage(self, command: bytes, done: Callable[[Outcome], None]) -> None:
         self._number += 1
         future: Future[Outcome] = Future()
         future.add_done_callback(lambda finished: done(finished.result()))
         self._asked[self._number] = future
         origin = Origin(self._driver.member_id, self._incarnation, CONSENSUS_WORKER)
-        command = pack_command(Op.HASH_KV, request.SerializeToString(), NODE)
         self._driver.ask_storage(pack_chunk(origin, self._number, [command]))
 
     def take_results(self, body: bytes) -> None:
@@ -145,7 +160,7 @@ class Inquiries:
         number, incarnation, _first, ((error_id, answered),) = unpack_results(body)
         future = self._asked.pop(number, None) if incarnation == self._incarnation else None
         if future is not None:
-            future.set_result(errors.by_id(error_id) if error_id else rpc.HashKVResponse.FromString(answered))
+            future.set_result(errors.by_id(error_id) if error_id else answered)
 
     def _refused(self, status: HTTPStatus, sentence: str) -> bytes:
         return pack_response(status, f"{sentence}\n".encode(), TEXT, self._driver.membership.cluster_id)

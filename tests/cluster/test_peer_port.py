@@ -120,6 +120,25 @@ def _promote(cluster: Cluster) -> None:
         assert [member.get("isLearner", False) for member in json.loads(text)] == [False, False]
 
 
+def test_a_promotion_through_the_peer_port_needs_root_while_auth_is_on() -> None:
+    with quorate_cluster(1, "--bcrypt-cost", "4") as cluster, calling(cluster.endpoints[0]) as caller:
+        for name in ("root", "alice"):
+            caller.unary("Auth/UserAdd", rpc.AuthUserAddRequest(name=name, password="p"))
+        caller.unary("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+        caller.unary("Auth/AuthEnable", rpc.AuthEnableRequest())
+        root, alice = (
+            caller.unary("Auth/Authenticate", rpc.AuthenticateRequest(name=name, password="p")).token
+            for name in ("root", "alice")
+        )
+        for token, expected in (
+            ("", "etcdserver: user name is empty"),
+            ("made.7", "etcdserver: invalid auth token"),
+            (alice, "etcdserver: permission denied"),
+            (root, "membership: ID not found"),
+        ):
+            assert expected == ask(cluster.nodes[0], "POST", "/members/promote/77", Authorization=token)[2].strip()
+
+
 def test_etcdctl_gets_status_health_and_members_from_the_peer_port() -> None:
     with quorate_cluster(1) as cluster:
         node = cluster.nodes[0]
