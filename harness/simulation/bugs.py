@@ -145,7 +145,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         log.lost_entries_are_not_recognised_in_the_next_leaders_log,
         "jetcd's class",
-        0,
+        2,
         (*ELECTIONS, "stop the leader's storage"),  # a write is repeated only while its answer is outstanding
         nodes=3,
         is_quick=True,
