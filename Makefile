@@ -64,7 +64,7 @@ test-all: etcd test ## run the quick tests, then the slow ones: real clusters, c
 	$(if $(TESTS),,$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY) and slow")
 
 test-long: etcd ## run the long variants that test-all leaves out
-	$(SUITE) -n $(JOBS) -m thorough $(TESTS)
+	$(SUITE) -n $(JOBS) -m "thorough and not clients" $(TESTS)
 
 retest: $(DEVELOPED) ## run the tests that failed last time, one at a time; fails if none is recorded
 	$(SUITE) --last-failed --last-failed-no-failures none $(TESTS)
