@@ -14,8 +14,14 @@ HYPOTHESIS_SEED = 0
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     seeds.drawn()  # before the workers start
-    # No deadline, because an example is slow on a busy machine. No database, so that the seed alone replays a run.
-    hypothesis.settings.register_profile("quorate", deadline=None, database=None, derandomize=False, print_blob=True)
+    hypothesis.settings.register_profile(
+        "quorate",
+        deadline=None,  # an example is slow on a busy machine
+        suppress_health_check=[hypothesis.HealthCheck.too_slow],
+        database=None,  # the seed alone replays a run
+        derandomize=False,
+        print_blob=True,
+    )
     config.option.hypothesis_profile = config.option.hypothesis_profile or "quorate"
     config.option.hypothesis_seed = config.option.hypothesis_seed or str(seeds.fixed(HYPOTHESIS_SEED))
 

@@ -59,8 +59,13 @@ http {{
   }}
 }}
 """
+# The interval of the health check is also its time limit.
 HAPROXY = """
+global
+  max-spread-checks 1
 defaults
+  log stderr format raw local0
+  option log-health-checks
   mode http
   timeout connect 5s
   timeout client 30s
@@ -72,7 +77,7 @@ backend members
   option httpchk
   http-check send meth GET uri /health hdr host localhost
   http-check expect status 200
-  server m1 127.0.0.1:{member} {check} inter 200 fall 1 rise 1
+  server m1 127.0.0.1:{member} {check} inter 20s fall 1 rise 1
 """
 COMMANDS: dict[str, tuple[str, Callable[[str], list[str]]]] = {
     "caddy": (CADDY, lambda file: ["run", "--adapter", "caddyfile", "--config", file]),
@@ -142,6 +147,8 @@ def proxied(name: str, directory: Path, authority: Authority, node: Node, scheme
             [program, *arguments(str(file))], stdout=log, stderr=log, env={**os.environ, "HOME": str(directory)}
         )
     try:
+        if name == "haproxy":  # it passes requests on before its first check
+            wait_until(lambda: "m1 succeeded" in (directory / "log").read_text(), "haproxy's health check succeeds")
         yield port
     finally:
         process.terminate()
