@@ -44,7 +44,7 @@ def explain(error: BaseException) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         known = _VERIFICATION.get(error.verify_code)
         return f"tls: failed to verify certificate: {known or error.verify_message}"
-    if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
+    if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError | BrokenPipeError):  # the last with Python 3.15
         return CLOSED
     if isinstance(error, TimeoutError):
         return HANDSHAKE_TIMEOUT if "handshake" in str(error) else str(error) or "timed out"

@@ -68,6 +68,8 @@ def refusal_of(w: Worker, context: ssl.SSLContext) -> str:
             return f"heard {connection.recv(1)!r}"
     except ssl.SSLError as error:
         return str(error)
+    except BrokenPipeError:  # Python 3.15 reports the closed connection so
+        return "heard b''"
 
 
 def causes(caplog: pytest.LogCaptureFixture) -> list[str]:
