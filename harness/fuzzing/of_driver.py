@@ -352,7 +352,7 @@ def act(octets: Octets, member: World) -> None:
         case 10:
             for _ in range(octets.number() % 25):
                 driver._pass_time(time.monotonic())
-                driver._work()
+                driver._work(time.monotonic())
                 member.check()
         case 11:
             api = member.endpoint.connect(Address(Part.API))
