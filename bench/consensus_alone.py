@@ -19,8 +19,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from harness.ports import free_ports
-from quorate.node.config import Config, render
 from quorate.node.places import CONFIG_VARIABLE
+from quorate.node.settings.config import Config, render
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,

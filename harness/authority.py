@@ -8,8 +8,8 @@ import grpc
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from quorate.node import certificates
-from quorate.node.certificates import Issued, Purpose, Subject
+from quorate.node.tls import certificates
+from quorate.node.tls.certificates import Issued, Purpose, Subject
 
 DAY = timedelta(days=1)
 

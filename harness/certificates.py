@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from quorate.node import certificates
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls import certificates
+from quorate.node.tls.certificates import Purpose, Subject
 
 ALPN = ["h2"]
 

@@ -11,8 +11,8 @@ from google.protobuf.message import Message
 
 from quorate.proto import auth_pb2
 from quorate.proto import rpc_pb2 as rpc
-from quorate.storage.apply import CHECKPOINT, EXPIRE
-from quorate.storage.corruption import REPORT
+from quorate.storage.machine.apply import CHECKPOINT, EXPIRE
+from quorate.storage.machine.corruption import REPORT
 from quorate.wire import v2
 from quorate.wire.identity import UNJUDGED, Caller, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, Origin, pack_chunk, pack_command

@@ -15,7 +15,7 @@ from harness.authority import Authority
 from harness.cluster import product_cluster
 from harness.rpc import calling
 from harness.servers import Cluster, Node
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 
 LOCAL: Final = ("localhost", "127.0.0.1")

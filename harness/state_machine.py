@@ -13,11 +13,18 @@ import zlib
 from pathlib import Path
 from typing import Final
 
-from quorate.storage import schema
-from quorate.storage.apply import Applier
-from quorate.storage.headers import Headers
-from quorate.storage.state import State
 from quorate.wire.messages import chunks_of
+
+try:
+    from quorate.storage.db import schema
+    from quorate.storage.machine.apply import Applier
+    from quorate.storage.machine.headers import Headers
+    from quorate.storage.machine.state import State
+except ModuleNotFoundError:  # versions up to 0.2.0
+    from quorate.storage import schema
+    from quorate.storage.apply import Applier
+    from quorate.storage.headers import Headers
+    from quorate.storage.state import State
 
 REOPEN_ENTRIES: Final = 500  # so that the comparison includes what a release stores and loads
 

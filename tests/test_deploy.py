@@ -13,8 +13,8 @@ import kubernetes_validate
 import pytest
 import yaml
 
-from quorate.node import settings, validation
-from quorate.node.flags import parse_arguments
+from quorate.node.settings import sources, validation
+from quorate.node.settings.flags import parse_arguments
 
 ROOT = Path(__file__).resolve().parent.parent
 KUBEADM = """
@@ -54,7 +54,7 @@ def test_the_manifest_is_valid_for_kubernetes(document: dict[str, Any]) -> None:
 def test_the_flags_of_kubeadm_are_accepted() -> None:
     for other_times in ("--experimental", ("--watch", "--feature")):
         given = [word for word in KUBEADM.split() if not word.startswith(other_times)]
-        config = settings.gather(parse_arguments(given), {}).config()
+        config = sources.gather(parse_arguments(given), {}).config()
         validation.check(config)
         assert config.watch_progress_notify_interval == 5000
 

@@ -14,9 +14,9 @@ from quorate.api.port import grpc as grpc_connection
 from quorate.api.port import http1, listener
 from quorate.api.v3rpc import recipes, watch, watch_stream
 from quorate.ctl import quoratectl, quorateutl
-from quorate.node import settings, validation
-from quorate.node.flags import FLAGS, parse_arguments
 from quorate.node.launch import PROXIES
+from quorate.node.settings import sources, validation
+from quorate.node.settings.flags import FLAGS, parse_arguments
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCUMENTS = [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
@@ -88,7 +88,7 @@ def test_every_call_of_quorate_has_valid_flags_and_values(command: str) -> None:
     line = parse_arguments(words)
     assert line.positional is None
     if "config-file" not in line.values:
-        settings.gather(line, {}).config()
+        sources.gather(line, {}).config()
 
 
 @pytest.mark.parametrize(("program", "tree"), [("quorateutl", quorateutl.main), ("quoratectl", quoratectl.cli)])
@@ -118,7 +118,7 @@ def test_every_decision_is_in_the_index() -> None:
 
 
 def test_sample_configuration_is_accepted() -> None:
-    found = settings.gather(parse_arguments([f"--config-file={ROOT}/deploy/etcd.conf.yml"]), {})
+    found = sources.gather(parse_arguments([f"--config-file={ROOT}/deploy/etcd.conf.yml"]), {})
     validation.check(found.config())  # raises the first error
     assert not [note for note in found.notes if note.level != "info"]
 
@@ -127,7 +127,7 @@ def test_kubernetes_manifest_starts_the_node_with_flags_that_exist() -> None:
     documents = list(yaml.safe_load_all((ROOT / "deploy" / "kubernetes.yaml").read_text()))
     stateful = next(document for document in documents if document["kind"] == "StatefulSet")
     arguments = stateful["spec"]["template"]["spec"]["containers"][0]["args"]
-    config = settings.gather(parse_arguments([word.replace("$(POD)", "quorate-0") for word in arguments]), {}).config()
+    config = sources.gather(parse_arguments([word.replace("$(POD)", "quorate-0") for word in arguments]), {}).config()
     assert set(config.initial_members) == {"quorate-0", "quorate-1", "quorate-2"}
 
 
@@ -144,7 +144,7 @@ def test_the_compose_files_give_valid_settings(node: str) -> None:
     expected["https"] = expected["http"] | tls["services"][node]["environment"]
     for scheme, environment in expected.items():
         given = {name: re.sub(r"\$\{\w+:-(\w+)\}", r"\1", value) for name, value in environment.items()}
-        config = settings.gather(parse_arguments([]), given).config()
+        config = sources.gather(parse_arguments([]), given).config()
         validation.check(config)
         urls = [*config.listen_client_urls, *config.listen_peer_urls, *config.advertise_client_urls]
         urls += [url for members in config.initial_members.values() for url in members]
@@ -157,8 +157,8 @@ def test_the_tls_section_of_a_configuration_file_matches_the_flags(tmp_path: Pat
     (block,) = re.findall(r"^```yaml\n(client-transport-security:.*?)^```", text, re.DOTALL | re.MULTILINE)
     (tmp_path / "conf.yml").write_text(block)
     (command,) = re.findall(r"^```sh\nquorate (--name m1 .*?)```", text, re.DOTALL | re.MULTILINE)
-    by_file = settings.gather(parse_arguments([f"--config-file={tmp_path}/conf.yml"]), {}).config()
-    by_flags = settings.gather(parse_arguments(command.replace("\\\n", " ").split()), {}).config()
+    by_file = sources.gather(parse_arguments([f"--config-file={tmp_path}/conf.yml"]), {}).config()
+    by_flags = sources.gather(parse_arguments(command.replace("\\\n", " ").split()), {}).config()
     for name in ("cert_file", "key_file", "client_cert_auth", "trusted_ca_file"):
         for setting in (name, f"peer_{name}"):
             assert getattr(by_file, setting) == getattr(by_flags, setting), setting

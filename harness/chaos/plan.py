@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from harness.chaos.faults import Fault
+from harness.chaos.faults.registry import Fault
 
 LANES: Final = (2, 3, 4)  # highest number of concurrent faults
 SHARE: Final = (0.4, 0.7, 1.0)  # of all kinds, for one run: some mixtures would never occur if each run used all kinds

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from harness import servers
+from harness.chaos.clients.watchers import joined
 from harness.chaos.cluster import Battlefield
-from harness.chaos.watchers import joined
 from harness.checking.abandoned import Abandoned, Acknowledged, check_order, check_terms
 from harness.checking.checker import check
 from harness.checking.history import Change, Fate, Operation, Txn

@@ -13,27 +13,27 @@ from typing import Any, Final
 
 import grpc
 
-from harness.chaos import of_damage, of_load, of_machines, of_network, of_operators, of_processes, of_starts
 from harness.chaos.calls import AsyncCaller, refusal
+from harness.chaos.clients.crowd import Crowd
+from harness.chaos.clients.impatient import Impatient
+from harness.chaos.clients.registers import Registers
+from harness.chaos.clients.rights import GUEST, WORKER, Guest, Warden
+from harness.chaos.clients.tenants import Locker, Lodger
+from harness.chaos.clients.watchers import Collector, Watcher
 from harness.chaos.cluster import Battlefield, battlefield
-from harness.chaos.crowd import Crowd
-from harness.chaos.faults import FAULTS, Fault, NotNow
-from harness.chaos.impatient import Impatient
+from harness.chaos.faults import file_damage, load, machines, maintenance, network, processes, starts
+from harness.chaos.faults.registry import FAULTS, Fault, NotNow
 from harness.chaos.links import Rule
 from harness.chaos.people import Person, Stranger
 from harness.chaos.plan import Planned, draw
 from harness.chaos.record import Record
-from harness.chaos.registers import Registers
 from harness.chaos.serving import watch as watch_service
-from harness.chaos.tenants import Locker, Lodger
 from harness.chaos.versions import upgrade
-from harness.chaos.wardens import GUEST, WORKER, Guest, Warden
-from harness.chaos.watchers import Collector, Watcher
 from harness.servers import Product
 from quorate.proto import rpc_pb2
 
 # Importing these modules registers their faults.
-KINDS: Final = (of_damage, of_load, of_machines, of_network, of_operators, of_processes, of_starts)
+KINDS: Final = (file_damage, load, machines, network, maintenance, processes, starts)
 CLIENTS: Final = 48  # that use registers
 TIMEOUTS_S: Final = (1.0, 2.0, 8.0)
 RATE: Final = 3000.0  # operations per second, the goal of all clients together
@@ -126,7 +126,7 @@ async def run(
         ground.compactable = lambda: clients.crowd.last_seen
         faults: Counter[str] = Counter()
         async with asyncio.TaskGroup() as group:
-            watching = [group.create_task(ground.watch_over()), group.create_task(of_machines.watch_room(ground))]
+            watching = [group.create_task(ground.watch_over()), group.create_task(machines.watch_room(ground))]
             collecting = [group.create_task(collector.run()) for collector in clients.collectors]
             began = time.monotonic()
             working = [group.create_task(_without_excuse(ground, work)) for work in clients.work()]
@@ -224,10 +224,10 @@ async def _until_service_is_judged(ground: Battlefield) -> None:
     ground.network.heal()
     for node in ground.nodes:
         if node.product is not node.plain:  # the rule exempts a member with a faked clock
-            await of_machines.restart_as(ground, node, node.plain, "the real time")
+            await machines.restart_as(ground, node, node.plain, "the real time")
     isolated = random.Random(f"judged {ground.seed}").randrange(len(ground.nodes))
-    pairs = [pair for pair in of_network.everyone(ground) if isolated in pair]
-    isolation = asyncio.create_task(of_network.during(ground, "isolated", pairs, Rule(cut=True), JUDGED_WITHIN_S))
+    pairs = [pair for pair in network.everyone(ground) if isolated in pair]
+    isolation = asyncio.create_task(network.during(ground, "isolated", pairs, Rule(cut=True), JUDGED_WITHIN_S))
     while not ground.rounds_served and not isolation.done():  # noqa: ASYNC110 - a counter of another task
         await asyncio.sleep(POLL_S)
     isolation.cancel()
@@ -251,7 +251,7 @@ async def _settle(ground: Battlefield, clients: Clients) -> None:
     """Wait until each member accepts a write and has applied everything, and all leases have ended."""
     try:
         async with asyncio.timeout(CONVERGES_WITHIN_S):
-            await of_machines.disarm(ground)
+            await machines.disarm(ground)
             last = 0
             for node in ground.nodes:
                 last = max(last, await _put_until_accepted(ground, node.name))
@@ -279,7 +279,7 @@ async def _put_until_accepted(ground: Battlefield, name: str) -> int:
         except grpc.RpcError as error:
             ground.note(f"final put at {name}: {' '.join(refusal(error))}")
             if "space exceeded" in refusal(error)[1]:
-                await of_machines.disarm(ground)
+                await machines.disarm(ground)
         await asyncio.sleep(0.2)
 
 
@@ -328,7 +328,7 @@ def _judge_failures(ground: Battlefield, clients: Clients) -> None:
     for text, count in clients.crowd.unexpected.items():
         ground.finding(f"{count} times an answer that nobody expects: {text}")
     for node in ground.nodes:
-        for line in of_processes.unexplained_kills(node):
+        for line in processes.unexplained_kills(node):
             ground.finding(f"{node.name} killed a service that no fault had paused: {line}")
         for line in node.log_path.read_text(errors="replace").splitlines():
             if TRACE in line:

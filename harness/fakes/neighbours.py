@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness.deadlines import MissedDeadline
-from quorate.consensus.frames import PeerMessage
-from quorate.consensus.membership import Membership
+from quorate.consensus.members.membership import Membership
+from quorate.consensus.peers.frames import PeerMessage
 from quorate.wire.messages import (
     APPLIED,
     CHUNK,

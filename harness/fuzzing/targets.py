@@ -1,5 +1,5 @@
-"""The targets. Each is a module `of_NAME` with `run`, which raises on a finding, and `seeds`, which returns valid
-inputs.
+"""The targets. Each is a module of `readers` or `live` with `run`, which raises on a finding, and `seeds`, which
+returns valid inputs.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ class Target:
 
 def target(name: str) -> Target:
     """Import a target."""
-    module = importlib.import_module(f"harness.fuzzing.of_{name}")
+    place = f"live.{name.removeprefix('node_')}" if name in LIVE else f"readers.{name}"
+    module = importlib.import_module(f"harness.fuzzing.{place}")
     return Target(name, module.run, module.seeds, getattr(module, "world", nullcontext))
 
 

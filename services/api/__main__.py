@@ -12,8 +12,8 @@ from quorate.api.calls.joining import wait_joined
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics import tracing
 from quorate.api.port.listener import Listener, ListenSocket
-from quorate.node import board, lifecycle
-from quorate.node.config import Config
+from quorate.node.process import board, lifecycle
+from quorate.node.settings.config import Config
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 

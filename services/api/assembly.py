@@ -39,12 +39,14 @@ from quorate.api.v3rpc.lock import Lock
 from quorate.api.v3rpc.maintenance import Maintenance
 from quorate.api.v3rpc.recipes import Recipes
 from quorate.api.v3rpc.watch import Watch
-from quorate.node import lifecycle, logs, tls
-from quorate.node.config import Config
-from quorate.node.features import feature_states
-from quorate.node.flags import is_encrypted
-from quorate.node.lifecycle import OperatorError
+from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET
+from quorate.node.process import lifecycle
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings.config import Config
+from quorate.node.settings.features import feature_states
+from quorate.node.settings.flags import is_encrypted
+from quorate.node.tls import policy
 from quorate.wire.messages import Kind as MessageKind
 from quorate.wire.messages import Part
 from quorate.wire.versions import ETCD_VERSION
@@ -52,7 +54,7 @@ from quorate.wire.versions import ETCD_VERSION
 if TYPE_CHECKING:
     from quorate.api.calls.tokens import JsonWebTokens
     from quorate.api.metrics.exposition import Metrics
-    from quorate.node.expiry import Expiry
+    from quorate.node.tls.expiry import Expiry
 
 log = logs.named()
 
@@ -225,10 +227,10 @@ def client_sockets(config: Config) -> list[ListenSocket]:
 
 def client_expiry(config: Config) -> Expiry | None:
     """Watch the expiry of the certificates that clients see; None without TLS."""
-    files = tls.client_side(config)
+    files = policy.client_side(config)
     if not files.enabled:
         return None
-    from quorate.node.expiry import Expiry
+    from quorate.node.tls.expiry import Expiry
 
     return Expiry("client", files)
 
@@ -262,7 +264,7 @@ def bind(url: str, share_port: bool) -> list[socket.socket]:
 
 def tls_port(config: Config) -> TlsPort:
     """Set up TLS for the client port. Raises OperatorError if there is no usable certificate."""
-    files = tls.client_side(config)
+    files = policy.client_side(config)
     if not files.enabled:
         raise OperatorError("TLS key/cert (--cert-file, --key-file) must be provided for client url with HTTPS scheme")
     try:

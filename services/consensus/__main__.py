@@ -10,36 +10,39 @@ import ssl
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from quorate.consensus import bootstrap, joining
-from quorate.consensus.alone import go_alone
-from quorate.consensus.bootstrap import Start
-from quorate.consensus.client_calls import ClientCalls
-from quorate.consensus.connections import Contexts, listen
-from quorate.consensus.driver import Driver
-from quorate.consensus.handover import hand_over, successor
-from quorate.consensus.handshake import REMOVED_TEXT
-from quorate.consensus.healing import AILMENT as LOST_LOG
-from quorate.consensus.healing import Help, Stopped
+from quorate.consensus.cluster.handover import hand_over, successor
+from quorate.consensus.cluster.snapshots import Snapshots
+from quorate.consensus.log.wal import SEGMENT_BYTES, NoSpace
+from quorate.consensus.log.wal_format import DamagedLog
+from quorate.consensus.loop.driver import Driver
 from quorate.consensus.node import make_driver
-from quorate.consensus.peers import Peers, PeerSettings
+from quorate.consensus.peers.client_calls import ClientCalls
+from quorate.consensus.peers.connections import Contexts, listen
+from quorate.consensus.peers.handshake import REMOVED_TEXT
+from quorate.consensus.peers.transport import Peers, PeerSettings
 from quorate.consensus.process import Process
 from quorate.consensus.raft.messages import NOBODY
-from quorate.consensus.replacing import Claim, asking
-from quorate.consensus.snapshots import Snapshots
-from quorate.consensus.stand_in import StandIn
-from quorate.consensus.wal import SEGMENT_BYTES, NoSpace
-from quorate.consensus.wal_format import DamagedLog
-from quorate.node import flags, lifecycle, logs, memory, tls, tls_contexts
-from quorate.node.config import Config
-from quorate.node.lifecycle import OperatorError, StartAgain
+from quorate.consensus.recovery.lost_log import AILMENT as LOST_LOG
+from quorate.consensus.recovery.lost_log import Help, Stopped
+from quorate.consensus.recovery.replacement import Claim, asking
+from quorate.consensus.recovery.stand_in import StandIn
+from quorate.consensus.start import bootstrap, member_list
+from quorate.consensus.start.bootstrap import Start
+from quorate.consensus.start.new_cluster import go_alone
+from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET
-from quorate.node.tls import TlsFiles
+from quorate.node.process import lifecycle, memory
+from quorate.node.process.lifecycle import OperatorError, StartAgain
+from quorate.node.settings import flags
+from quorate.node.settings.config import Config
+from quorate.node.tls import contexts, policy
+from quorate.node.tls.policy import TlsFiles
 from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 
 if TYPE_CHECKING:
-    from quorate.node.expiry import Expiry
+    from quorate.node.tls.expiry import Expiry
 
 log = logs.named()
 
@@ -53,7 +56,7 @@ async def main(config: Config) -> None:
     """Run the process from start to end."""
     loop = asyncio.get_running_loop()
     stop = lifecycle.stop_event()
-    files = tls.peer_side(config)
+    files = policy.peer_side(config)
     server_context, client_context = peer_contexts(files)
     expiry = expiry_of(files)
     listeners = [
@@ -100,7 +103,7 @@ async def main(config: Config) -> None:
 async def begun(config: Config, client_context: Contexts, stop: asyncio.Event) -> Start | None:
     """Open or create the log on disk. Returns None if the process was asked to stop meanwhile."""
     segment_bytes = int(os.environ.get(SEGMENT_VARIABLE, SEGMENT_BYTES))
-    fetch = joining.fetch_members(client_context)
+    fetch = member_list.fetch_members(client_context)
     loop = asyncio.get_running_loop()
     stand_in = StandIn(loop, config.run_path, config.api_workers, LOST_LOG)
 
@@ -153,7 +156,7 @@ def expiry_of(files: TlsFiles) -> Expiry | None:
     """Metrics on the expiry of the peer certificates; None without certificates, to avoid loading the libraries."""
     if not files.enabled:
         return None
-    from quorate.node.expiry import Expiry
+    from quorate.node.tls.expiry import Expiry
 
     return Expiry("peer", files)
 
@@ -178,19 +181,19 @@ def peer_settings(
         silence_ms=max(config.raft_read_timeout, config.raft_write_timeout),
         server_context=server_context,
         client_context=client_context,
-        judge=partial(tls.check_peer, files),
+        judge=partial(policy.check_peer, files),
         local_host=config.member_local_host,
     )
 
 
 def peer_contexts(files: TlsFiles) -> tuple[ssl.SSLContext | None, Contexts]:
     """The TLS contexts of the peer port (None without certificates) and of outgoing connections."""
-    dialling = tls_contexts.DialContexts(files).context
+    dialling = contexts.DialContexts(files).context
     if not files.enabled:
         return None, dialling
     try:
         dialling()
-        return tls_contexts.server_context(files, ALPN), dialling
+        return contexts.server_context(files, ALPN), dialling
     except (OSError, ValueError) as error:
         raise OperatorError(f"cannot use the peer certificates: {error}") from error
 

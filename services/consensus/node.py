@@ -5,26 +5,26 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from quorate.consensus.bootstrap import Start
-from quorate.consensus.calls import Calls
-from quorate.consensus.driver import Driver
-from quorate.consensus.fitness import Fitness
-from quorate.consensus.frames import Call, CallReply, ConditionMessage
-from quorate.consensus.handover import Resignation
-from quorate.consensus.healing import AILMENT as LOST_LOG
-from quorate.consensus.healing import Rejoining
-from quorate.consensus.known_members import known_membership
-from quorate.consensus.member_rules import Rules
-from quorate.consensus.neighbours import Network, Parts, SnapshotCourier, Times
-from quorate.consensus.publisher import Publisher
+from quorate.consensus.cluster.calls import Calls
+from quorate.consensus.cluster.fitness import Fitness
+from quorate.consensus.cluster.handover import Resignation
+from quorate.consensus.cluster.publisher import Publisher
+from quorate.consensus.log.wal import Wal
+from quorate.consensus.loop.driver import Driver
+from quorate.consensus.loop.interfaces import Network, Parts, SnapshotCourier, Times
+from quorate.consensus.members.known_members import known_membership
+from quorate.consensus.members.rules import Rules
+from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.log import ALL_BYTES
 from quorate.consensus.raft.messages import HardState, RaftConfig
-from quorate.consensus.rebuilding import AILMENT as LOST_DATABASE
-from quorate.consensus.rebuilding import Rebuilding
-from quorate.consensus.replacing import Replacing
-from quorate.consensus.wal import Wal
-from quorate.node.config import Config
+from quorate.consensus.recovery.lost_database import AILMENT as LOST_DATABASE
+from quorate.consensus.recovery.lost_database import Rebuilding
+from quorate.consensus.recovery.lost_log import AILMENT as LOST_LOG
+from quorate.consensus.recovery.lost_log import Rejoining
+from quorate.consensus.recovery.replacement import Replacing
+from quorate.consensus.start.bootstrap import Start
+from quorate.node.settings.config import Config
 from quorate.wire import system
 from quorate.wire.sockets import Channel, Endpoint
 

@@ -6,21 +6,21 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from quorate.consensus.bootstrap import Start
-from quorate.consensus.driver import Driver
-from quorate.consensus.figures import figures
-from quorate.consensus.inquiries import Inquiries
-from quorate.consensus.known_members import known_membership
+from quorate.consensus.cluster.inquiries import Inquiries
+from quorate.consensus.cluster.snapshots import Snapshots
+from quorate.consensus.loop.driver import Driver
+from quorate.consensus.members.known_members import known_membership
+from quorate.consensus.metrics.traffic import figures
 from quorate.consensus.node import Node
-from quorate.consensus.peers import Peers
-from quorate.consensus.round_trips import RoundTrips
-from quorate.consensus.snapshots import Snapshots
-from quorate.node.config import Config
-from quorate.node.late_import import LateImport
+from quorate.consensus.peers.round_trips import RoundTrips
+from quorate.consensus.peers.transport import Peers
+from quorate.consensus.start.bootstrap import Start
+from quorate.node.process.late_import import LateImport
+from quorate.node.settings.config import Config
 
 if TYPE_CHECKING:
-    from quorate.consensus.stats import Stats
-    from quorate.node.expiry import Expiry
+    from quorate.consensus.metrics.stats import Stats
+    from quorate.node.tls.expiry import Expiry
 
 
 class Process(Node):
@@ -69,7 +69,7 @@ class Process(Node):
     def stats(self, answer: Callable[[bytes], None]) -> None:
         self._stats_asked.append(answer)
         if self._stats_import is None:  # only if metrics are requested: the import costs memory
-            self._stats_import = LateImport("quorate.consensus.stats")
+            self._stats_import = LateImport("quorate.consensus.metrics.stats")
         self._answer_stats()
 
     def _answer_stats(self) -> None:
@@ -82,7 +82,7 @@ class Process(Node):
 
     def _collected_stats(self) -> Stats:
         if self._stats is None:
-            from quorate.consensus.stats import Stats
+            from quorate.consensus.metrics.stats import Stats
 
             self._stats = Stats(
                 self.driver,

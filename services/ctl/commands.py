@@ -17,7 +17,7 @@ from quorate.ctl import go_text
 from quorate.ctl.failures import Failure
 from quorate.ctl.flags import GLOBAL, Switch, switched_off
 from quorate.ctl.settings import Settings
-from quorate.node.spelling import DASHES, meant
+from quorate.node.settings.spelling import DASHES, meant
 
 PROGRAM: Final = "quoratectl"
 SHORT_WITH_VALUE: Final = re.compile(r"-[a-zA-Z]=.")

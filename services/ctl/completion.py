@@ -6,7 +6,7 @@ import click
 
 from quorate.ctl.commands import PROGRAM, Group, command
 from quorate.ctl.file_commands import FileCommand
-from quorate.ctl.printers import line
+from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
 
 POWERSHELL = """Register-ArgumentCompleter -Native -CommandName {program} -ScriptBlock {{

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from quorate.node import go_values
+from quorate.node.settings import go_values
 
 _UNITS_S: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _DURATION: Final = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h)")

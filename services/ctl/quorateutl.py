@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import click
 
-from quorate.ctl.backup import hashkv, snapshot, version
-from quorate.ctl.certificates import cert
 from quorate.ctl.completion import offline_completion
 from quorate.ctl.file_commands import FileGroup, help_command
-from quorate.ctl.import_command import import_command
-from quorate.ctl.offline import defrag, migrate
+from quorate.ctl.files.backup import hashkv, snapshot, version
+from quorate.ctl.files.certificates import cert
+from quorate.ctl.files.offline import defrag, migrate
+from quorate.ctl.importer.command import import_command
 
 
 @click.group(cls=FileGroup)

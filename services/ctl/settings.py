@@ -14,13 +14,13 @@ from quorate.ctl import failures, go_text
 from quorate.ctl.direct import COMMAND_TIMEOUT_S, Usual
 from quorate.ctl.failures import BAD_ARGUMENTS, Failure
 from quorate.ctl.flags import GLOBAL_NAMES, Given
-from quorate.node.spelling import without_quotes
+from quorate.node.settings.spelling import without_quotes
 
 if TYPE_CHECKING:
     from quorate.client.aio import AsyncClient
     from quorate.client.endpoints import ChannelOptions
     from quorate.client.tls import TlsFiles
-    from quorate.ctl.printers import Printer
+    from quorate.ctl.output.printers import Printer
 
 T = TypeVar("T")
 PREFIX: Final = "ETCDCTL_"
@@ -102,7 +102,7 @@ class Settings:
 
     def printer(self) -> Printer:
         """The printer of the selected format."""
-        from quorate.ctl.formats import choose
+        from quorate.ctl.output.formats import choose
 
         return choose(self.write_out, self.hex)
 

@@ -13,15 +13,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from quorate.consensus.membership import member_id
-from quorate.consensus.segments import segment_paths
+from quorate.consensus.log.segments import segment_paths
+from quorate.consensus.members.membership import member_id
 from quorate.discovery import records, registry, v2, v3
 from quorate.discovery.failures import DiscoveryFailed
 from quorate.discovery.registry import Registry
-from quorate.node import config as configuration
-from quorate.node import launch, logs, run_directory
-from quorate.node.config import Config
+from quorate.node import launch, logs
+from quorate.node.launcher import run_directory
 from quorate.node.places import CONFIG_VARIABLE, RUN_LOCK_VARIABLE
+from quorate.node.settings import config as configuration
+from quorate.node.settings.config import Config
 
 log = logs.named("discovery")
 

@@ -6,8 +6,9 @@ import socket
 from typing import Final
 
 from quorate.discovery.failures import DiscoveryFailed
-from quorate.node import flags, logs, srv
-from quorate.node.config import Config
+from quorate.node import logs, srv
+from quorate.node.settings import flags
+from quorate.node.settings.config import Config
 from quorate.node.srv import NoRecords, Target
 
 log = logs.named("discovery")

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from typing import Final, Protocol, TypeVar
 
 from quorate.discovery.failures import FULL, INVALID_URL, SIZE_BAD, DiscoveryFailed, ServiceLost
-from quorate.node import flags, logs
-from quorate.node.config import parse_members
+from quorate.node import logs
+from quorate.node.settings import flags
+from quorate.node.settings.config import parse_members
 
 log = logs.named("discovery")
 T = TypeVar("T")

@@ -10,7 +10,7 @@ from quorate.client.errors import EtcdError
 from quorate.client.tls import TlsFiles
 from quorate.discovery.failures import SIZE_NOT_FOUND, DiscoveryFailed, ServiceLost
 from quorate.discovery.registry import Listing, Registered
-from quorate.node.config import Config
+from quorate.node.settings.config import Config
 from quorate.proto.kv_pb2 import Event, KeyValue
 
 ROOT: Final = "/_etcd/registry"

@@ -12,7 +12,7 @@ import urllib.error
 import urllib.request
 from typing import Any, Final
 
-from quorate.node import pem
+from quorate.node.tls import pem
 
 POLL_S: Final = 0.05
 ANSWER_S_MAX: Final = 8.0  # a linearizable read may take etcd's request timeout of 7 s

@@ -11,10 +11,8 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Final, NoReturn
 
-from quorate.node import config as configuration
-from quorate.node import flags, idle, logs, preparation, run_directory, settings, usage, validation
-from quorate.node.config import Config, has_temporary_directory
-from quorate.node.lifecycle import OperatorError
+from quorate.node import logs
+from quorate.node.launcher import preparation, run_directory
 from quorate.node.places import (
     API_MORE_VARIABLE,
     CONFIG_VARIABLE,
@@ -24,6 +22,10 @@ from quorate.node.places import (
     RUN_LOCK_VARIABLE,
     SUPERVISOR_FILE_VARIABLE,
 )
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings import config as configuration
+from quorate.node.settings import flags, ignored, sources, usage, validation
+from quorate.node.settings.config import Config, has_temporary_directory
 
 EXIT_ERROR: Final = 1
 EXIT_USAGE: Final = 2
@@ -101,10 +103,10 @@ def _settings(line: flags.CommandLine) -> Config:
         if line.positional is not None:
             cure = line.correction and f"; write {line.correction}"
             raise validation.Invalid(f'"{line.positional}" is not a valid flag{cure}')
-        found = settings.gather(line, os.environ)
+        found = sources.gather(line, os.environ)
         config = found.config()
         validation.check(config)
-    except settings.Conflict as conflict:
+    except sources.Conflict as conflict:
         log.fatal(str(conflict), **{"environment-variable": conflict.variable})
         sys.exit(EXIT_ERROR)
     except validation.Invalid as error:
@@ -117,7 +119,7 @@ def _settings(line: flags.CommandLine) -> Config:
     log.info("starting", args=flags.shown_arguments(sys.argv), version=release())
     for note in found.notes:
         getattr(log, note.level)(note.message, **note.fields)
-    for warning in [*validation.warnings(config), *idle.sentences(config)]:
+    for warning in [*validation.warnings(config), *ignored.sentences(config)]:
         log.warn(warning)
     for sentence, name, url in validation.ignored_certificates(config):
         log.warn(sentence, **{name: url})

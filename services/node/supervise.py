@@ -3,11 +3,11 @@
 - The log lines of the services go to the node's own stderr (or stdout, if --log-outputs says so).
 - A service that left a sentence in the run directory ends the node: exit 1, the sentence last.
 - A service that crashes repeatedly ends the node too; systemd or Docker then decides about a restart.
-- A service that hangs is killed and started again (`watchdog.py`).
+- A service that hangs is killed and started again (`launcher/watchdog.py`).
 - SIGTERM and SIGINT stop the services in order; then the process ends by that signal, as etcd does (0 as process 1).
 - The run directory is removed however the node ends by itself.
 - If another program removes the run directory, the services restart with a new one.
-- This process reports to the init system that the services are ready (`init_system.py`).
+- This process reports to the init system that the services are ready (`process/init_system.py`).
 
 The launcher replaces itself by this process. To stay small, it reads no YAML and knows only the log's settings.
 """
@@ -27,9 +27,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
-from quorate.node import board, logs, run_directory
-from quorate.node.init_system import Relay, open_relay
-from quorate.node.outlet import Outlet
+from quorate.node import logs
+from quorate.node.launcher import run_directory
+from quorate.node.launcher.outlet import Outlet
+from quorate.node.launcher.watchdog import Watchdog
 from quorate.node.places import (
     CONFIG_VARIABLE,
     FATAL_FILE,
@@ -37,7 +38,8 @@ from quorate.node.places import (
     RUN_LOCK_VARIABLE,
     SUPERVISOR_PID_VARIABLE,
 )
-from quorate.node.watchdog import Watchdog
+from quorate.node.process import board
+from quorate.node.process.init_system import Relay, open_relay
 
 # Supervisor imports an HTTP client, which works without TLS, and hashes, which most builds of Python also have without
 # OpenSSL. Loading OpenSSL would cost two megabytes.
@@ -249,7 +251,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         node.main()
     if options.mood == SupervisorStates.RESTARTING and not run_directory.is_owned(run_path, lock):
         from quorate.node import launch  # imported late: the next program replaces this one and its memory
-        from quorate.node.config import Config
+        from quorate.node.settings.config import Config
 
         os.close(lock)
         launch.resume(Config(**vars(config)))

@@ -14,10 +14,10 @@ from quorate.client.endpoints import RECEIVE_BYTES_MAX, ChannelOptions
 from quorate.client.errors import EtcdError
 from quorate.client.tls import TlsFiles as DialFiles
 from quorate.node import logs
-from quorate.node.cipher_suites import CIPHER_SUITES
-from quorate.node.config import Config
-from quorate.node.tls import TlsFiles
-from quorate.node.tls_contexts import VERSIONS
+from quorate.node.settings.cipher_suites import CIPHER_SUITES
+from quorate.node.settings.config import Config
+from quorate.node.tls.contexts import VERSIONS
+from quorate.node.tls.policy import TlsFiles
 from quorate.proxy import gateway, grpc_proxy
 from quorate.proxy.endpoints import BadEndpoint
 from quorate.proxy.gateway import Gateway

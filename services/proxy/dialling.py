@@ -10,7 +10,8 @@ from cryptography.x509.oid import NameOID
 from quorate.client.endpoints import ChannelOptions, Endpoint
 from quorate.client.errors import NoEndpointsError
 from quorate.client.tls import TlsFiles
-from quorate.node import certificates, logs
+from quorate.node import logs
+from quorate.node.tls import certificates
 
 log = logs.named("upstream")
 

@@ -8,7 +8,8 @@ import random
 import socket
 from dataclasses import dataclass
 
-from quorate.node import init_system, lifecycle, logs
+from quorate.node import logs
+from quorate.node.process import init_system, lifecycle
 from quorate.node.srv import Target
 from quorate.proxy import endpoints
 from quorate.proxy.endpoints import BadEndpoint

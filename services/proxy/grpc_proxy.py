@@ -22,8 +22,11 @@ from quorate.api.http.gateway import Gateway
 from quorate.client.endpoints import ChannelOptions
 from quorate.client.methods import MEMBER_LIST
 from quorate.client.tls import TlsFiles as DialFiles
-from quorate.node import certificates, flags, init_system, lifecycle, logs, tls, tls_contexts
-from quorate.node.tls import TlsFiles
+from quorate.node import logs
+from quorate.node.process import init_system, lifecycle
+from quorate.node.settings import flags
+from quorate.node.tls import certificates, contexts, policy
+from quorate.node.tls.policy import TlsFiles
 from quorate.proxy import endpoints
 from quorate.proxy.dialling import check_nameless
 from quorate.proxy.exchange import Exchange
@@ -163,12 +166,12 @@ def _listener_tls(proxy: GrpcProxy) -> tuple[TlsFiles | None, ssl.SSLContext | N
         files = replace(files, cert_file=str(paths[0]), key_file=str(paths[1]))
     for path in filter(None, (*files.paths, files.crl_file)):
         Path(path).read_bytes()  # read the file first: OpenSSL's error would not name it
-    return files, tls_contexts.server_context(files, ALPN)
+    return files, contexts.server_context(files, ALPN)
 
 
 def _judge(files: TlsFiles | None, connection: Any) -> None:
     assert files is not None, "a TLS connection comes from a listener with TLS"
-    tls.check_peer(files, connection, None)
+    policy.check_peer(files, connection, None)
 
 
 def _dial_context(files: DialFiles | None) -> ssl.SSLContext:

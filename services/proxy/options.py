@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from quorate.node import flags
-from quorate.node.config import DURATION, WORDS
+from quorate.node.settings import flags
+from quorate.node.settings.config import DURATION, WORDS
 
 if TYPE_CHECKING:
     _ParamType = click.ParamType[Any]

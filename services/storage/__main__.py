@@ -7,18 +7,20 @@ import sqlite3
 import sys
 from pathlib import Path
 
-from quorate.node import board, lifecycle, logs, memory, quarantine
+from quorate.node import logs
 from quorate.node.clock import Clock
-from quorate.node.config import Config
-from quorate.node.lasting import Lasting
-from quorate.node.lifecycle import OperatorError
+from quorate.node.disk import quarantine
 from quorate.node.logs import Log
-from quorate.storage import snapshot, sqlite_version
-from quorate.storage.database import DiskFull, room_for
-from quorate.storage.schema import DamagedDatabase, WrongFormat, means_damage
+from quorate.node.problem_log import Lasting
+from quorate.node.process import board, lifecycle, memory
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings.config import Config
+from quorate.storage.db import snapshot, sqlite_version
+from quorate.storage.db.database import DiskFull, room_for
+from quorate.storage.db.schema import DamagedDatabase, WrongFormat, means_damage
+from quorate.storage.machine.state import State
 from quorate.storage.service import Service
 from quorate.storage.settings import lease_ttl_min
-from quorate.storage.state import State
 from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint

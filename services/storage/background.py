@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.storage.answering import Answers
-from quorate.storage.apply import Applier
+from quorate.storage.answers import Answers
 from quorate.storage.commits import Commits
-from quorate.storage.compaction import Compaction
-from quorate.storage.database import Database, DiskFull
-from quorate.storage.readers import Readers
-from quorate.storage.vacuum import Vacuum
+from quorate.storage.db.database import Database, DiskFull
+from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.machine.apply import Applier
+from quorate.storage.mvcc.compaction import Compaction
+from quorate.storage.reads.readers import Readers
 from quorate.wire import system
 
 BUSY_SECONDS: Final = 0.01  # if batches come closer together, there is no idle time between them

@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.node.lasting import Lasting
 from quorate.node.logs import Log
-from quorate.storage.apply import Applier
-from quorate.storage.database import PENDING_BYTES_MAX, DiskFull
-from quorate.storage.publishing import Publisher
-from quorate.storage.state import State
+from quorate.node.problem_log import Lasting
+from quorate.storage.db.database import PENDING_BYTES_MAX, DiskFull
+from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.state import State
+from quorate.storage.publisher import Publisher
 
 COMMIT_ROWS: Final = 500  # number of rows that justifies a transaction: one to two milliseconds of writing
 COMMIT_SECONDS_MAX: Final = 0.05  # upper limit for the delay, so that little is replayed after a crash

@@ -5,12 +5,12 @@
 
 from __future__ import annotations
 
-from quorate.storage import hashkv
-from quorate.storage.apply import Applier
-from quorate.storage.corruption import REPORT, Corruption
-from quorate.storage.hashkv import HashTimes
-from quorate.storage.readers import Readers
-from quorate.storage.scans import Task
+from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.corruption import REPORT, Corruption
+from quorate.storage.mvcc import hashkv
+from quorate.storage.mvcc.hashkv import HashTimes
+from quorate.storage.reads.readers import Readers
+from quorate.storage.reads.scans import Task
 from quorate.wire.messages import MAIN_SHIFT
 
 

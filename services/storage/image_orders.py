@@ -10,13 +10,13 @@ from math import inf
 from pathlib import Path
 from typing import Final
 
-from quorate.node.lasting import Lasting
 from quorate.node.logs import Log
-from quorate.storage import snapshot
-from quorate.storage.apply import Applier
-from quorate.storage.readers import Readers
-from quorate.storage.scans import Task
-from quorate.storage.state import State
+from quorate.node.problem_log import Lasting
+from quorate.storage.db import snapshot
+from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.state import State
+from quorate.storage.reads.readers import Readers
+from quorate.storage.reads.scans import Task
 from quorate.wire import system
 from quorate.wire.messages import IMAGE, Kind
 from quorate.wire.sockets import Channel

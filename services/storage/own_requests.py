@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.storage.headers import Headers
+from quorate.storage.machine.headers import Headers
 from quorate.storage.proposer import Proposer
 from quorate.wire.messages import COMMANDS_MAX, STORAGE_WORKER, TERM_BITS, Chunk, Kind, Origin, pack_chunk, term_mark
 from quorate.wire.sockets import Channel

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.node.lifecycle import OperatorError
 from quorate.node.logs import Log
+from quorate.node.process.lifecycle import OperatorError
 from quorate.proto import rpc_pb2
-from quorate.storage.apply import CHECKPOINT, EXPIRE, Applier
-from quorate.storage.auto_compaction import Policy
-from quorate.storage.corruption import Corruption
+from quorate.storage.machine.apply import CHECKPOINT, EXPIRE, Applier
+from quorate.storage.machine.corruption import Corruption
+from quorate.storage.mvcc.auto_compaction import Policy
 from quorate.wire import system
 from quorate.wire.messages import Op, pack_command
 from quorate.wire.stamps import stamp

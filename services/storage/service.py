@@ -15,33 +15,35 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Final
 
-from quorate.node import board, quarantine
 from quorate.node.clock import Clock
-from quorate.node.late_import import LateImport
+from quorate.node.disk import quarantine
 from quorate.node.logs import Log
-from quorate.storage import auto_compaction, schema
-from quorate.storage.answering import Answers
-from quorate.storage.apply import Applier
+from quorate.node.process import board
+from quorate.node.process.late_import import LateImport
+from quorate.storage.answers import Answers
 from quorate.storage.background import Background
 from quorate.storage.commits import Commits
-from quorate.storage.compaction import Compaction
 from quorate.storage.data_checks import DataChecks
-from quorate.storage.database import DiskFull
-from quorate.storage.direct_reads import DirectReads
-from quorate.storage.headers import Headers
-from quorate.storage.history import History
+from quorate.storage.db import schema
+from quorate.storage.db.database import DiskFull
+from quorate.storage.db.schema import DamagedDatabase
+from quorate.storage.db.scrub import Scrub
+from quorate.storage.db.vacuum import Vacuum
 from quorate.storage.image_orders import ImageOrders
+from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.headers import Headers
+from quorate.storage.machine.state import State
+from quorate.storage.mvcc import auto_compaction
+from quorate.storage.mvcc.compaction import Compaction
+from quorate.storage.mvcc.history import History
 from quorate.storage.own_requests import OwnRequests
 from quorate.storage.position_reports import PositionReports
 from quorate.storage.proposer import Proposer
-from quorate.storage.publishing import Publisher
-from quorate.storage.readers import Readers
-from quorate.storage.reads import Questions
-from quorate.storage.schema import DamagedDatabase
-from quorate.storage.scrub import Scrub
+from quorate.storage.publisher import Publisher
+from quorate.storage.reads.direct_reads import DirectReads
+from quorate.storage.reads.questions import Questions
+from quorate.storage.reads.readers import Readers
 from quorate.storage.settings import Settings, corruption_of
-from quorate.storage.state import State
-from quorate.storage.vacuum import Vacuum
 from quorate.wire import levels, system
 from quorate.wire.identity import AuthState
 from quorate.wire.messages import (

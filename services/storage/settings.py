@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Protocol
 
-from quorate.storage.corruption import Corruption
+from quorate.storage.machine.corruption import Corruption
 
 
 class Settings(Protocol):

@@ -10,11 +10,11 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from quorate.proto import rpc_pb2
-from quorate.storage.apply import Applier
-from quorate.storage.compaction import Compaction
-from quorate.storage.hashkv import HashTimes
-from quorate.storage.readers import Readers
-from quorate.storage.vacuum import Vacuum
+from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.machine.apply import Applier
+from quorate.storage.mvcc.compaction import Compaction
+from quorate.storage.mvcc.hashkv import HashTimes
+from quorate.storage.reads.readers import Readers
 
 
 class Stats(Collector):

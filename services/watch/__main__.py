@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from quorate.node import lifecycle, logs
-from quorate.node.config import Config
+from quorate.node import logs
+from quorate.node.process import lifecycle
+from quorate.node.settings.config import Config
 from quorate.watch.service import Service
 from quorate.wire import system
 from quorate.wire.messages import Part

@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, Protocol
 
-from quorate.node import board
 from quorate.node.clock import Clock
 from quorate.node.logs import Log
+from quorate.node.process import board
 from quorate.watch.asking import perform
 from quorate.watch.broadcaster import Hub
 from quorate.watch.groups import Worker

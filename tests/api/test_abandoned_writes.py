@@ -11,7 +11,7 @@ from harness.fakes.ring import LEADER, FakeRing
 from quorate.api import assembly
 from quorate.api.calls.protocols import NO_METADATA
 from quorate.api.calls.ring import Ring
-from quorate.node.config import Config
+from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2 as election
 from quorate.proto import v3lock_pb2 as lock

@@ -22,9 +22,9 @@ from quorate.api.http2 import frames
 from quorate.api.http2.frames import frame
 from quorate.api.port import tls as encrypted
 from quorate.api.port.tls import TlsPort
-from quorate.node import tls
-from quorate.node.certificates import Purpose, Subject
-from quorate.node.config import Config
+from quorate.node.settings.config import Config
+from quorate.node.tls import policy
+from quorate.node.tls.certificates import Purpose, Subject
 from tests.api.worker import Worker, get, put, run, unary, until, worker
 
 REFUSED = "rejected connection on client endpoint"
@@ -38,7 +38,7 @@ def authority(tmp_path: Path) -> Authority:
 def make_port(authority: Authority, **settings: Any) -> TlsPort:
     cert, key, _ = authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
     given: dict[str, Any] = {"data_dir": str(authority.directory / "m"), "cert_file": cert, "key_file": key, **settings}
-    return TlsPort(tls.client_side(Config(**given)))
+    return TlsPort(policy.client_side(Config(**given)))
 
 
 def mutual(authority: Authority, **settings: Any) -> TlsPort:

@@ -9,7 +9,7 @@ from hpack import Encoder
 from harness.fakes.ring import LEADER
 from quorate.api.calls import joining
 from quorate.api.http2 import frames
-from quorate.node import board
+from quorate.node.process import board
 from quorate.wire import errors
 from tests.api.worker import run, until, worker
 

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from quorate.api.calls import token_settings
 from quorate.api.calls.token_settings import JwtSettings, parse_auth_token
 from quorate.api.calls.tokens import JsonWebTokens
-from quorate.node import certificates
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls import certificates
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller

@@ -11,7 +11,7 @@ import pytest
 
 from harness import seeds
 from harness.chaos.disks import Disk, why_no_disks
-from harness.chaos.faults import FAULTS
+from harness.chaos.faults.registry import FAULTS
 from harness.chaos.plan import draw
 from harness.chaos.run import run
 

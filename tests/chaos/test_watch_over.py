@@ -6,7 +6,7 @@ import random
 import pytest
 
 from harness.chaos.cluster import Battlefield
-from harness.chaos.of_processes import kill_supervisor
+from harness.chaos.faults.processes import kill_supervisor
 from harness.chaos.starts import PASSING, Starts
 
 
@@ -73,7 +73,7 @@ def test_a_killed_supervisor_is_no_finding_when_the_look_comes_late(field, monke
         return node
 
     (node,) = field.nodes
-    monkeypatch.setattr("harness.chaos.of_processes.victim", victim)
+    monkeypatch.setattr("harness.chaos.faults.processes.victim", victim)
     asyncio.run(kill_supervisor(field, random.Random(0), 0.0))
     asyncio.run(field.look_after(node))
     assert (field.findings, len(node.locked_at_start)) == ([], 1)

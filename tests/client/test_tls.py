@@ -6,7 +6,7 @@ import pytest
 
 from harness.authority import Authority
 from quorate.client import TlsFiles
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 
 
 def test_an_invalid_certificate_file_is_named(tmp_path: Path) -> None:

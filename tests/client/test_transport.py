@@ -16,7 +16,7 @@ import pytest
 
 from harness.authority import Authority
 from quorate.client import AsyncClient, ChannelOptions, Client, ConnectError, EtcdError, TlsFiles, methods
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 
 MIB = 1 << 20

@@ -13,7 +13,7 @@ import pytest
 from harness.cluster import page, quorate_cluster, wait_until
 from harness.rpc import calling
 from harness.servers import Node
-from quorate.consensus.healing import AILMENT
+from quorate.consensus.recovery.lost_log import AILMENT
 from quorate.proto import rpc_pb2
 from tests.cluster.test_healing import RECOVERIES, everything_is_there, heals, voters, wal_of
 from tests.cluster.writing import get, put, writing

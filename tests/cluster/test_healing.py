@@ -15,7 +15,7 @@ from harness import servers
 from harness.cluster import product_cluster, wait_until
 from harness.rpc import calling
 from harness.servers import Cluster, Node
-from quorate.consensus.replacing import Claim, NotGranted, asking
+from quorate.consensus.recovery.replacement import Claim, NotGranted, asking
 from quorate.proto import rpc_pb2
 from tests.cluster.test_catching_up import VALUE, same_everywhere, write_much
 from tests.cluster.test_disk import scribble

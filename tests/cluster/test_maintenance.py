@@ -9,7 +9,7 @@ from harness.cluster import quorate_cluster, wait_until
 from harness.rpc import calling, refusal
 from harness.servers import Node
 from quorate.proto import rpc_pb2
-from quorate.storage import schema
+from quorate.storage.db import schema
 from quorate.wire import errors
 from tests.cluster.writing import put
 

@@ -24,7 +24,7 @@ from harness.etcd import generation
 from harness.rpc import calling, refusal
 from harness.secure import LOCAL, Secured, issue, secured_cluster
 from harness.servers import Node
-from quorate.node.certificates import Issued, Purpose, Subject
+from quorate.node.tls.certificates import Issued, Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors
 

@@ -15,8 +15,8 @@ import pytest
 from harness import processes, releases, servers
 from harness.cluster import paused, product_cluster, service_pids, wait_until
 from harness.servers import Node
-from quorate.node import ownership
-from quorate.node.config import Config
+from quorate.node.launcher import ownership
+from quorate.node.settings.config import Config
 
 WITHIN_S = 60
 

@@ -11,7 +11,7 @@ from harness.clients import etcdctls
 from harness.cluster import quorate_cluster
 from harness.secure import issue, peer_flags
 from harness.servers import Cluster, Node
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 from tests.cluster.writing import assert_nothing_lost, writing
 

@@ -20,7 +20,7 @@ from harness.cluster import quorate_cluster, wait_until
 from harness.ports import free_port
 from harness.rpc import calling
 from harness.servers import Node
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 
 CADDY = """

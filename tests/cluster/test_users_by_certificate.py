@@ -15,7 +15,7 @@ from harness.authority import Authority
 from harness.cluster import quorate_cluster, wait_until
 from harness.rpc import refusal
 from harness.servers import Node
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors
 

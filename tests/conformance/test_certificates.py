@@ -8,7 +8,7 @@ import pytest
 from harness import servers
 from harness.rpc import Caller, calling
 from harness.secure import Secured, secured_cluster
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors
 from tests.conformance import npm, pypi, test_npm, test_pypi

@@ -13,7 +13,7 @@ from harness import servers
 from harness.authority import Authority
 from harness.cluster import product_cluster, wait_until
 from harness.rpc import calling
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 
 PUTS: Final = Path(__file__).parent / "java" / "Puts.java"

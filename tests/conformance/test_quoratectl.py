@@ -11,8 +11,9 @@ from typing import Final
 import pytest
 
 from harness import reference, servers
-from quorate.ctl import kv_requests, quoratectl
-from quorate.ctl.version import own_version
+from quorate.ctl import quoratectl
+from quorate.ctl.admin.version import own_version
+from quorate.ctl.keys import kv_requests
 from quorate.wire.versions import API_VERSION
 from tests.conformance import session
 from tests.conformance.conftest import etcd_or_skip

@@ -6,12 +6,12 @@ import sys
 from dataclasses import replace
 from typing import Any
 
-from quorate.consensus import bootstrap
-from quorate.consensus.bootstrap import Start
-from quorate.consensus.joining import Known
-from quorate.consensus.membership import Member, Meta
+from quorate.consensus.members.membership import Member, Meta
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
-from quorate.node.config import Config
+from quorate.consensus.start import bootstrap
+from quorate.consensus.start.bootstrap import Start
+from quorate.consensus.start.member_list import Known
+from quorate.node.settings.config import Config
 
 SEGMENT_BYTES = 128 * 1024
 URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.2:1"

@@ -19,8 +19,8 @@ import uvloop
 
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown, read_image, until
 from harness.ports import free_port, free_ports
-from quorate.node.config import Config, render
 from quorate.node.places import CONFIG_VARIABLE
+from quorate.node.settings.config import Config, render
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.messages import ClusterOp, Op, pack_command

@@ -13,7 +13,7 @@ from playwright.sync_api import Browser, expect
 from harness.authority import Authority
 from harness.cluster import quorate_cluster, wait_until
 from harness.servers import Node
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from tests.console.conftest import Visitor
 
 

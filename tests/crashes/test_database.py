@@ -17,8 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.storage import snapshot
-from quorate.storage.hashkv import hash_kv
+from quorate.storage.db import snapshot
+from quorate.storage.mvcc.hashkv import hash_kv
 from quorate.wire.messages import MAIN_SHIFT
 from tests.crashes.disk import SECTOR_BYTES
 from tests.crashes.test_log import IMAGES, SEED, scratch

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from harness.failing_sqlite import FULL, IO_ERRORS, Failure, failing
-from quorate.storage.database import Database, DiskFull
-from quorate.storage.hashkv import hash_kv
+from quorate.storage.db.database import Database, DiskFull
+from quorate.storage.mvcc.hashkv import hash_kv
 from quorate.wire.messages import MAIN_SHIFT
 from tests.crashes.test_log import SEED, scratch
 from tests.storage.member import Member

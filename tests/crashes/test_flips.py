@@ -21,20 +21,20 @@ from typing import Any
 import pytest
 
 from harness import seeds
-from quorate.consensus import bootstrap
-from quorate.consensus.healing import Help
-from quorate.consensus.joining import Known
-from quorate.consensus.membership import Member as ClusterMember
-from quorate.consensus.membership import Membership, Meta
-from quorate.consensus.meta import MetaFiles
+from quorate.consensus.log.wal import Wal
+from quorate.consensus.log.wal_format import HEADER_BYTES, DamagedLog
+from quorate.consensus.members.membership import Member as ClusterMember
+from quorate.consensus.members.membership import Membership, Meta
+from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
-from quorate.consensus.replacing import Claim, Grant
-from quorate.consensus.wal import Wal
-from quorate.consensus.wal_format import HEADER_BYTES, DamagedLog
-from quorate.node.config import Config
+from quorate.consensus.recovery.lost_log import Help
+from quorate.consensus.recovery.replacement import Claim, Grant
+from quorate.consensus.start import bootstrap
+from quorate.consensus.start.member_list import Known
+from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
-from quorate.storage import scrub
-from quorate.storage.schema import DamagedDatabase, WrongFormat, means_damage
+from quorate.storage.db import scrub
+from quorate.storage.db.schema import DamagedDatabase, WrongFormat, means_damage
 from quorate.wire.messages import Op
 from tests.crashes.disk import lay_out
 from tests.crashes.test_log import scratch

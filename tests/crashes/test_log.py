@@ -18,12 +18,13 @@ from pathlib import Path
 import pytest
 
 from harness import seeds
-from quorate.consensus import bootstrap, segments, wal
-from quorate.consensus.membership import Member, Membership, Meta
-from quorate.consensus.meta import MetaFiles
+from quorate.consensus.log import segments, wal
+from quorate.consensus.log.wal import NoSpace, Wal
+from quorate.consensus.members.membership import Member, Membership, Meta
+from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
-from quorate.consensus.wal import NoSpace, Wal
-from quorate.node.config import Config
+from quorate.consensus.start import bootstrap
+from quorate.node.settings.config import Config
 from tests.crashes.disk import ERRORS, MODES, Disk, lay_out, recording
 
 IMAGES = int(os.environ.get("QUORATE_CRASH_IMAGES", "3000"))

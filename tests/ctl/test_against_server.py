@@ -18,8 +18,9 @@ from harness.etcd import generation
 from harness.ports import free_port
 from harness.servers import Cluster
 from quorate.client import AsyncClient, Client
-from quorate.ctl import check, quoratectl, quorateutl
-from quorate.ctl.mirror import Mirror
+from quorate.ctl import quoratectl, quorateutl
+from quorate.ctl.admin import check
+from quorate.ctl.keys.mirror import Mirror
 
 WAIT_S = 20.0
 

@@ -17,7 +17,8 @@ import pytest
 
 from harness import servers
 from harness.killing import needs_strace, places, run_killed, spread
-from quorate.storage import restoring, snapshot
+from quorate.storage.backup import restoration
+from quorate.storage.db import snapshot
 from tests.storage.member import Member
 
 pytestmark = [needs_strace, pytest.mark.timeout(300)]
@@ -77,7 +78,7 @@ def test_a_killed_restore_is_complete_or_can_be_repeated(
             assert again.returncode == 0, (killed_at, again.stderr)
         directory = log if wal_dir else data / "member" / "wal"
         assert {"meta.a", "meta.b"} < {path.name for path in directory.iterdir()}, killed_at
-        assert restoring.contents(data / "member" / "snap" / "db").live_keys == KEYS, killed_at
+        assert restoration.contents(data / "member" / "snap" / "db").live_keys == KEYS, killed_at
         assert not (data / "restoring").exists(), killed_at
 
 
@@ -98,19 +99,19 @@ def test_a_killed_defragmentation_leaves_the_old_or_the_new_database(
 
     begin()
     before = database.stat().st_size
-    expected = restoring.contents(database)
+    expected = restoration.contents(database)
     found = places(command, environment, tmp_path / "trace", data)
     after = database.stat().st_size
     assert after < before / 2
     for killed_at in spread(found, PLACES):
         begin()
         assert run_killed(killed_at, command, environment), killed_at
-        assert restoring.contents(database) == expected, killed_at
+        assert restoration.contents(database) == expected, killed_at
         assert database.stat().st_size in (before, after), killed_at
         with closing(sqlite3.connect(database)) as opened:
             assert opened.execute("PRAGMA auto_vacuum").fetchone() == (2,), killed_at
         subprocess.run(command, env=environment, check=True, capture_output=True)
-        assert restoring.contents(database) == expected, killed_at
+        assert restoration.contents(database) == expected, killed_at
         assert [path.name for path in database.parent.iterdir()] == ["db"], killed_at
 
 
@@ -133,12 +134,12 @@ def test_a_killed_installation_of_an_image_can_be_completed(environment: dict[st
         begin()
         assert run_killed(killed_at, command, environment), killed_at
         if not arrived.exists():
-            assert restoring.contents(database).live_keys == KEYS, killed_at
+            assert restoration.contents(database).live_keys == KEYS, killed_at
             continue
-        assert restoring.contents(database).live_keys in (0, KEYS), killed_at
+        assert restoration.contents(database).live_keys in (0, KEYS), killed_at
         snapshot.check(arrived, image.index)
         subprocess.run(command, env=environment, check=True)
-        assert restoring.contents(database).live_keys == KEYS, killed_at
+        assert restoration.contents(database).live_keys == KEYS, killed_at
 
 
 def test_a_killed_backup_is_complete_or_absent(environment: dict[str, str], tmp_path: Path) -> None:

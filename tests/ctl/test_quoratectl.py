@@ -14,11 +14,11 @@ from cryptography.hazmat.primitives import serialization
 from harness.authority import Authority
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.failures import Failure
-from quorate.ctl.import_users import read_passwords
-from quorate.ctl.kv import put_fields
-from quorate.ctl.print_json import Json
+from quorate.ctl.importer.users_and_roles import read_passwords
+from quorate.ctl.keys.kv import put_fields
+from quorate.ctl.output.go_json import Json
 from quorate.ctl.settings import Settings, credentials
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 
 NO_PORT = 'parse "http://a:99999": port out of range 0-65535'
@@ -216,7 +216,7 @@ def test_help_loads_no_command_and_no_grpc() -> None:
         "import sys\n"
         "from quorate.ctl import quoratectl\n"
         "quoratectl.run(['--help'])\n"
-        "print(sorted({'grpc', 'google.protobuf', 'quorate.ctl.kv'} & set(sys.modules)), file=sys.stderr)"
+        "print(sorted({'grpc', 'google.protobuf', 'quorate.ctl.keys.kv'} & set(sys.modules)), file=sys.stderr)"
     )
     ran = subprocess.run([sys.executable, "-c", check], capture_output=True, text=True, check=True, env=_environment())
     assert ran.stderr.strip() == "[]"

@@ -7,7 +7,7 @@ from harness.names import Records, name_server
 from quorate.discovery import records
 from quorate.discovery.failures import DiscoveryFailed
 from quorate.node import srv
-from quorate.node.config import Config
+from quorate.node.settings.config import Config
 
 PLAIN = "_etcd-server._tcp.example.com"
 SECURE = "_etcd-server-ssl._tcp.example.com"

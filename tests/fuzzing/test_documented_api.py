@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from schemathesis.specs.openapi import checks
 
 from harness import seeds
-from harness.fuzzing import node
+from harness.fuzzing.live import node
 
 CHECKS: Final = [
     checks.status_code_conformance,

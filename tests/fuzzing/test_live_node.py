@@ -8,7 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 from harness import seeds
-from harness.fuzzing import node, targets
+from harness.fuzzing import targets
+from harness.fuzzing.live import node
 from harness.fuzzing.mutation import mutated
 
 SECONDS = 1.0

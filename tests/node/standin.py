@@ -5,9 +5,10 @@ import sys
 import threading
 from pathlib import Path
 
-from quorate.node import lifecycle, logs
-from quorate.node.config import Config
-from quorate.node.lifecycle import OperatorError
+from quorate.node import logs
+from quorate.node.process import lifecycle
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings.config import Config
 
 LINES = 5000
 

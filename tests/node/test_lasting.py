@@ -6,8 +6,8 @@ from itertools import pairwise
 
 import pytest
 
-from quorate.node.lasting import AGAIN_S, AGAIN_S_MAX, CALM_S, Lasting
 from quorate.node.logs import Log
+from quorate.node.problem_log import AGAIN_S, AGAIN_S_MAX, CALM_S, Lasting
 
 
 @pytest.fixture

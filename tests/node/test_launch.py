@@ -26,10 +26,10 @@ import pytest
 
 from harness import deadlines
 from harness.cluster import wait_until
-from quorate.node import preparation, run_directory
-from quorate.node.config import Config
-from quorate.node.lifecycle import OperatorError
-from quorate.node.preparation import BBOLT_MARK
+from quorate.node.launcher import preparation, run_directory
+from quorate.node.launcher.preparation import BBOLT_MARK
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings.config import Config
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SECONDS_MAX = 20.0

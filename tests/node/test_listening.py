@@ -5,11 +5,11 @@ import socket
 
 import pytest
 
-from quorate.node import listening
+from quorate.node import listen_sockets
 
 
 def families(host: str) -> list[socket.AddressFamily]:
-    sockets = listening.bind(host, 0)
+    sockets = listen_sockets.bind(host, 0)
     ports = {one.getsockname()[1] for one in sockets}
     for one in sockets:
         one.close()
@@ -30,14 +30,14 @@ def test_a_single_address_is_used_alone(host: str, family: socket.AddressFamily)
 
 
 def test_a_machine_without_ipv6_serves_ipv4(monkeypatch: pytest.MonkeyPatch) -> None:
-    real = listening._bind
+    real = listen_sockets._bind
 
     def without_ipv6(family: socket.AddressFamily, *rest) -> socket.socket:
         if family == socket.AF_INET6:
             raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
         return real(family, *rest)
 
-    monkeypatch.setattr(listening, "_bind", without_ipv6)
+    monkeypatch.setattr(listen_sockets, "_bind", without_ipv6)
     assert families("0.0.0.0") == [socket.AF_INET]
 
 
@@ -47,4 +47,4 @@ def test_a_port_in_use_for_one_family_is_in_use() -> None:
         other.bind(("::", 0))
         other.listen()
         with pytest.raises(OSError, match="in use"):
-            listening.bind("0.0.0.0", other.getsockname()[1])
+            listen_sockets.bind("0.0.0.0", other.getsockname()[1])

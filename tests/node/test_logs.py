@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from quorate.node import logs
-from quorate.node.config import Config
+from quorate.node.settings.config import Config
 
 
 @pytest.fixture(autouse=True)

@@ -11,7 +11,7 @@ from harness.cluster import quorate_cluster, wait_until
 from harness.names import name_server
 from harness.proxies import command, proxy
 from quorate.client import Client
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proxy import endpoints
 from quorate.proxy.endpoints import BadEndpoint
 

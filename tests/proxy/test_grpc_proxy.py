@@ -24,7 +24,7 @@ from harness.secure import secured_cluster
 from harness.servers import Cluster
 from quorate.client import AsyncClient, Client
 from quorate.client.txn import Txn, get, put, value
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2, v3lock_pb2
 from quorate.proxy.__main__ import cli

@@ -16,7 +16,7 @@ from quorate.client.endpoints import ChannelOptions, parse_all
 from quorate.client.errors import NoEndpointsError
 from quorate.client.tls import TlsFiles
 from quorate.ctl import quorateutl
-from quorate.node.certificates import Purpose, Subject
+from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proxy.dialling import Channels, check_nameless
 
 NAMELESS = Subject("", names=(("O", "proxy"),))

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.simulation.bugs import BUGS, Bug, notices, plan_of
+from harness.simulation.bugs.bank import BUGS, Bug, notices, plan_of
 from harness.simulation.whole.run import run
 
 CHOSEN = [pytest.param(bug, marks=() if bug.is_quick else pytest.mark.thorough) for bug in BUGS]

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.simulation.whole.ledger import DurableLog, Ledger
-from harness.simulation.whole.world import Violation
+from harness.simulation.whole.rules.ledger import DurableLog, Ledger
+from harness.simulation.whole.system.world import Violation
 from quorate.consensus.raft.messages import ConfState, Role
 
 OLD = ConfState(voters=(1, 2, 3))

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 
 from harness.simulation.whole.cluster import SimCluster, simulated
+from harness.simulation.whole.faults.versions import USED
 from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.plan import draw, with_versions
 from harness.simulation.whole.run import run
-from harness.simulation.whole.versions import USED
-from harness.simulation.whole.world import SECOND
+from harness.simulation.whole.system.world import SECOND
 from quorate.api.calls.gate import Gate
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors, levels

@@ -9,7 +9,7 @@ import pytest
 
 from harness.simulation.whole.cluster import SimCluster, simulated
 from harness.simulation.whole.plan import draw
-from harness.simulation.whole.world import SECOND
+from harness.simulation.whole.system.world import SECOND
 from quorate.wire import levels
 from tests.simulation.test_mixed_versions import OLD, install, level_of, settle, use
 

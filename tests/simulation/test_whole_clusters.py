@@ -10,7 +10,7 @@ import pytest
 from harness.simulation.whole.node import WatchHost
 from harness.simulation.whole.plan import Fault, Visitor, draw, draw_surroundings, with_people
 from harness.simulation.whole.run import run
-from harness.simulation.whole.world import MS, SECOND, Clock, Process, World
+from harness.simulation.whole.system.world import MS, SECOND, Clock, Process, World
 
 # `make sim` runs many more.
 SEEDS = range(3)

@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from quorate.proto import rpc_pb2
-from quorate.storage.apply import Applier
-from quorate.storage.compaction import Compaction
-from quorate.storage.headers import Headers, OutOfSpace, failed
-from quorate.storage.reads import Deferred, Questions
-from quorate.storage.scans import Scan
-from quorate.storage.state import State
+from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.headers import Headers, OutOfSpace, failed
+from quorate.storage.machine.state import State
+from quorate.storage.mvcc.compaction import Compaction
+from quorate.storage.reads.questions import Deferred, Questions
+from quorate.storage.reads.scans import Scan
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import Op, Origin, chunks_of, pack_chunk, pack_command

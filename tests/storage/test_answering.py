@@ -7,14 +7,14 @@ from typing import Any, cast
 import pytest
 
 from quorate.proto import rpc_pb2
-from quorate.storage import flows
-from quorate.storage.answering import LATE_BACKLOG_BYTES, Answers
-from quorate.storage.flows import PART_BYTES, Flow
-from quorate.storage.readers import Readers
-from quorate.storage.reads import Deferred
-from quorate.storage.scans import Task
+from quorate.storage.answers import LATE_BACKLOG_BYTES, Answers
+from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.reads import flows
+from quorate.storage.reads.flows import PART_BYTES, Flow
+from quorate.storage.reads.questions import Deferred
+from quorate.storage.reads.readers import Readers
+from quorate.storage.reads.scans import Task
 from quorate.storage.v2.waits import Waits
-from quorate.storage.vacuum import Vacuum
 from quorate.wire import errors
 from quorate.wire.messages import (
     FIRST_PART,

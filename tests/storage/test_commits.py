@@ -9,9 +9,11 @@ import pytest
 
 from harness.failing_sqlite import failing
 from quorate.proto import rpc_pb2
-from quorate.storage import commits, mvcc, ranges, schema
-from quorate.storage.compaction import SLICE_RECORDS
-from quorate.storage.database import DiskFull
+from quorate.storage import commits
+from quorate.storage.db import schema
+from quorate.storage.db.database import DiskFull
+from quorate.storage.mvcc import kvstore, ranges
+from quorate.storage.mvcc.compaction import SLICE_RECORDS
 from quorate.wire import errors
 from quorate.wire.backups import pack_order
 from quorate.wire.messages import APPLIED, SPACE, UNBOUNDED, Kind, Op, pack_command
@@ -145,7 +147,7 @@ def test_a_full_disk_does_not_change_the_result_of_reads_of_the_past(
     ring: Ring, range_end: bytes, is_rewound: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not is_rewound:
-        monkeypatch.setattr(mvcc, "REWOUND_REVISIONS_MIN", 0)
+        monkeypatch.setattr(kvstore, "REWOUND_REVISIONS_MIN", 0)
     ring.entry(put(b"old", b"1"), put(b"old", b"2"))
     ring.results()
     ring.until(lambda: not ring.state.is_dirty)

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.storage import image_orders, snapshot
-from quorate.storage.database import Database
+from quorate.storage import image_orders
+from quorate.storage.db import snapshot
+from quorate.storage.db.database import Database
 from quorate.wire.messages import IMAGE, Kind
 from tests.storage.test_service import Ring, put, ring
 

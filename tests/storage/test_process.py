@@ -18,10 +18,10 @@ from typing import Any
 import pytest
 
 from harness import deadlines, seeds
-from quorate.node import config as configuration
-from quorate.node.config import Config
+from quorate.node.settings import config as configuration
+from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
-from quorate.storage import schema
+from quorate.storage.db import schema
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import (
     ENTRY,

@@ -15,9 +15,12 @@ import pytest
 from harness import deadlines
 from quorate.node import logs
 from quorate.proto import rpc_pb2
-from quorate.storage import background, corruption, mvcc, ranges, scrub, service
+from quorate.storage import background, service
+from quorate.storage.db import scrub
+from quorate.storage.machine import corruption
+from quorate.storage.machine.state import State
+from quorate.storage.mvcc import kvstore, ranges
 from quorate.storage.service import Service
-from quorate.storage.state import State
 from quorate.wire import errors, system
 from quorate.wire.messages import (
     APPLIED,
@@ -502,7 +505,7 @@ def test_the_rest_of_an_undecodable_entry_has_no_effect(ring: Ring) -> None:
 
 @pytest.mark.parametrize("is_full", [False, True], ids=["", "with a full disk"])
 def test_reads_use_no_memory_permanently(ring: Ring, is_full: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mvcc, "RECENT_BYTES_MAX", 100_000)
+    monkeypatch.setattr(kvstore, "RECENT_BYTES_MAX", 100_000)
     ring.entry(*[put(b"k%d" % number, b"v" * 5000) for number in range(100)])
     ring.results()
     ring.until(lambda: not ring.state.is_dirty)

@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from itertools import count, islice
 from pathlib import Path
 
-from harness.simulation.whole.faults import ATTACKS
+from harness.simulation.whole.faults.attacks import ATTACKS
 from harness.simulation.whole.many import lines_of, many, sum_up
 from harness.simulation.whole.plan import draw
 from harness.simulation.whole.run import Outcome, run
 from harness.simulation.whole.shrink import Shrinker, described
-from harness.simulation.whole.world import SECOND
+from harness.simulation.whole.system.world import SECOND
 
 
 def main() -> int:

@@ -13,21 +13,21 @@ from pathlib import Path
 from typing import cast
 
 from harness.failing_sqlite import Failure, failing
-from harness.simulation.whole import disk as disks
-from harness.simulation.whole.bus import buses
 from harness.simulation.whole.config import NodeKnobs, peer_url
-from harness.simulation.whole.installed import System, installed
-from harness.simulation.whole.ledger import Ledger, demand
+from harness.simulation.whole.faults.versions import OLD
 from harness.simulation.whole.network import SimNetwork, Weather
 from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.plan import OF_SQLITE, Plan
-from harness.simulation.whole.versions import OLD
-from harness.simulation.whole.world import SECOND, World, enter
+from harness.simulation.whole.rules.ledger import Ledger, demand
+from harness.simulation.whole.system import disk as disks
+from harness.simulation.whole.system.bus import buses
+from harness.simulation.whole.system.installed import System, installed
+from harness.simulation.whole.system.world import SECOND, World, enter
 from quorate.api.calls.token_settings import JwtSettings
 from quorate.api.calls.tokens import JsonWebTokens
-from quorate.consensus.joining import Known
 from quorate.consensus.raft.messages import Role
-from quorate.storage.auth import AuthStore
+from quorate.consensus.start.member_list import Known
+from quorate.storage.auth.store import AuthStore
 from quorate.wire import levels
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -50,8 +50,8 @@ class SimCluster:
         self.world_calm = False  # all faults are over
         self.may_fail = False  # an active fault may end a process
         self.may_rot = False
-        self.rounds_served = 0  # in which all members of a healthy majority served (`serving.py`)
-        self.leases_judged = 0  # that had to end during the faults, and did (`expiring.py`)
+        self.rounds_served = 0  # in which all members of a healthy majority served (`rules/service.py`)
+        self.leases_judged = 0  # that had to end during the faults, and did (`rules/expiry.py`)
         self.is_changing = False
         self.is_resting = False  # no fault starts, because one member has lost more than Raft permits
         self.disturbed_at = 0  # end of the last fault that may change the leader

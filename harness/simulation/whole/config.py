@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import cast
 
-from harness.simulation.whole.disk import SimPath
-from quorate.node.config import Config
+from harness.simulation.whole.system.disk import SimPath
+from quorate.node.settings.config import Config
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from harness.simulation.whole.loop import Loop
-from harness.simulation.whole.world import MS, SECOND
-from quorate.consensus.driver import Driver
-from quorate.consensus.peers import PeerSettings
+from harness.simulation.whole.system.loop import Loop
+from harness.simulation.whole.system.world import MS, SECOND
+from quorate.consensus.cluster.snapshots import SUFFIX, Image, Snapshots
+from quorate.consensus.loop.driver import Driver
+from quorate.consensus.peers.transport import PeerSettings
 from quorate.consensus.raft import messages as raft
-from quorate.consensus.snapshots import SUFFIX, Image, Snapshots
 
 if TYPE_CHECKING:
     from harness.simulation.whole.node import SimNode

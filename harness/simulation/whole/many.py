@@ -17,7 +17,7 @@ from typing import Any
 
 from harness.simulation.whole.plan import draw
 from harness.simulation.whole.run import run
-from harness.simulation.whole.world import SECOND
+from harness.simulation.whole.system.world import SECOND
 
 Line = dict[str, Any]  # the figures of one seed
 SUMMED = (

@@ -6,10 +6,10 @@ import random
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from harness.simulation.whole.world import SECOND, World, below
-from quorate.consensus import handshake
-from quorate.consensus.frames import Call, CallReply, Decoder, PeerMessage, encode
-from quorate.consensus.membership import Membership
+from harness.simulation.whole.system.world import SECOND, World, below
+from quorate.consensus.members.membership import Membership
+from quorate.consensus.peers import handshake
+from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
 from quorate.consensus.raft.messages import Forward
 
 if TYPE_CHECKING:

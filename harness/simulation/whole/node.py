@@ -11,40 +11,40 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from harness.failing_sqlite import FULL, IO_ERRORS, Failure
-from harness.simulation.whole import threads
-from harness.simulation.whole.bus import buses
 from harness.simulation.whole.config import NodeKnobs, make_config, peer_url
 from harness.simulation.whole.courier import SimSnapshots, write_image
-from harness.simulation.whole.disk import Disk
-from harness.simulation.whole.loop import Future, Loop, new_loop
+from harness.simulation.whole.faults.bit_flips import Asking, Waits
 from harness.simulation.whole.network import NodeNetwork
 from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
-from harness.simulation.whole.rot import Asking, Waits
-from harness.simulation.whole.world import MS, SECOND, Clock, Died, Process, Violation
+from harness.simulation.whole.system import threads
+from harness.simulation.whole.system.bus import buses
+from harness.simulation.whole.system.disk import Disk
+from harness.simulation.whole.system.loop import Future, Loop, new_loop
+from harness.simulation.whole.system.world import MS, SECOND, Clock, Died, Process, Violation
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.recording import Recording
 from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import Watches
-from quorate.consensus import bootstrap
-from quorate.consensus.driver import Driver, LogFailed
-from quorate.consensus.frames import PeerMessage
-from quorate.consensus.healing import Help
-from quorate.consensus.joining import Known, Patience
-from quorate.consensus.membership import Membership
+from quorate.consensus.log.wal import NoSpace
+from quorate.consensus.log.wal_format import DamagedLog
+from quorate.consensus.loop.driver import Driver, LogFailed
+from quorate.consensus.members.membership import Membership
 from quorate.consensus.node import Node, make_driver
-from quorate.consensus.peers import PeerSettings
+from quorate.consensus.peers.frames import PeerMessage
+from quorate.consensus.peers.transport import PeerSettings
 from quorate.consensus.raft.messages import InstallSnapshot
-from quorate.consensus.wal import NoSpace
-from quorate.consensus.wal_format import DamagedLog
+from quorate.consensus.recovery.lost_log import Help
+from quorate.consensus.start import bootstrap
+from quorate.consensus.start.member_list import Known, Patience
 from quorate.node import logs
-from quorate.node.lifecycle import OperatorError, StartAgain
-from quorate.storage import snapshot as images
-from quorate.storage.schema import DamagedDatabase, means_damage
+from quorate.node.process.lifecycle import OperatorError, StartAgain
+from quorate.storage.db import snapshot as images
+from quorate.storage.db.schema import DamagedDatabase, means_damage
+from quorate.storage.machine.state import State
 from quorate.storage.service import IDLE_MS
 from quorate.storage.service import Service as Storage
 from quorate.storage.settings import lease_ttl_min
-from quorate.storage.state import State
 from quorate.watch.service import Service as Watch
 from quorate.wire import levels, system
 from quorate.wire.messages import Kind, Part

@@ -8,8 +8,8 @@ import random
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from harness.simulation.whole.lanes import Sometimes
-from harness.simulation.whole.world import MS, SECOND
+from harness.simulation.whole.system.lanes import Sometimes
+from harness.simulation.whole.system.world import MS, SECOND
 
 KINDS = (
     "kill consensus", "kill storage", "kill watch", "kill api", "die at a step", "stop a process", "stop a node",

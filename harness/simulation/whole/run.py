@@ -12,17 +12,17 @@ from harness.checking.leases import check_leases, check_locks
 from harness.checking.model import Model
 from harness.checking.rights import check_rights
 from harness.checking.watches import Log, Watching, check_watch
-from harness.simulation.whole.clients import Client, Histories, Keys, Leases, Locks, Sparse, Stale, Transactions
+from harness.simulation.whole.clients.callers import Client, Histories, Keys, Leases, Locks, Sparse, Stale, Transactions
+from harness.simulation.whole.clients.impatient import Impatient
+from harness.simulation.whole.clients.rights import Guest, Outsider, Warden
+from harness.simulation.whole.clients.watchers import Watcher
 from harness.simulation.whole.cluster import SimCluster, simulated
-from harness.simulation.whole.expiring import Expiry
-from harness.simulation.whole.faults import attack
-from harness.simulation.whole.impatient import Impatient
-from harness.simulation.whole.ledger import demand
+from harness.simulation.whole.faults.attacks import attack
 from harness.simulation.whole.plan import Plan, Visitor
-from harness.simulation.whole.serving import Service
-from harness.simulation.whole.wardens import Guest, Outsider, Warden
-from harness.simulation.whole.watchers import Watcher
-from harness.simulation.whole.world import SECOND, Violation
+from harness.simulation.whole.rules.expiry import Expiry
+from harness.simulation.whole.rules.ledger import demand
+from harness.simulation.whole.rules.service import Service
+from harness.simulation.whole.system.world import SECOND, Violation
 
 CLIENTS: dict[str, type[Client]] = {
     "keys": Keys,

@@ -7,7 +7,7 @@ from typing import Any
 
 from harness.simulation.whole.plan import Plan
 from harness.simulation.whole.run import Outcome, run
-from harness.simulation.whole.world import SECOND
+from harness.simulation.whole.system.world import SECOND
 
 RUNS_MAX = 60
 

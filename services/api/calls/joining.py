@@ -14,7 +14,8 @@ from math import inf
 from typing import Final
 
 from quorate.api.calls.ring import Ring
-from quorate.node import board, logs
+from quorate.node import logs
+from quorate.node.process import board
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE, Need

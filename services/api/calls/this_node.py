@@ -14,7 +14,7 @@ from quorate.api.calls.dispatch import NODE_CONTEXT, Calls
 from quorate.api.calls.protocols import Done, Failed, awaited
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics.fellows import Fellows
-from quorate.node import board
+from quorate.node.process import board
 from quorate.proto import rpc_pb2
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE
@@ -78,7 +78,7 @@ class ThisNode:
         return list(rpc_pb2.MemberListResponse.FromString(body).members)
 
     async def figures(self) -> str:
-        """JSON about the member's traffic; see `consensus.figures`. Raises Failed."""
+        """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises Failed."""
         body = await self._asked(lambda done: self._ring.call(ClusterOp.FIGURES, b"", done))
         return str(StringValue.FromString(body).value)
 

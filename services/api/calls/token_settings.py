@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from quorate.node.go_values import duration_ms
+from quorate.node.settings.go_values import duration_ms
 
 TTL_MS_DEFAULT: Final = 300_000
 ASYMMETRIC: Final = frozenset(

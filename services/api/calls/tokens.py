@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives import serialization
 from jwt.algorithms import HMACAlgorithm
 
 from quorate.api.calls.token_settings import SYMMETRIC, JwtSettings
-from quorate.node import pem
+from quorate.node.tls import pem
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller

@@ -27,7 +27,7 @@ from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
 from quorate.api.http.node_view import NodeView
-from quorate.node.features import FEATURE_GATES
+from quorate.node.settings.features import FEATURE_GATES
 from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire.errors import Code
 from quorate.wire.versions import ETCD_VERSION

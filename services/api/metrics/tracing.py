@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from quorate.api.calls.dispatch import Calls, Context, Unary
 from quorate.api.calls.protocols import Cancel, Done
-from quorate.node.config import Config
+from quorate.node.settings.config import Config
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import TracerProvider

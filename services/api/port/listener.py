@@ -24,7 +24,7 @@ from quorate.api.http2.frames import has_request, is_http2
 from quorate.api.port.grpc import GrpcConnection, GrpcServer, Offer
 from quorate.api.port.peer_calls import on_the_peer_port
 from quorate.api.port.tls import Encrypted, TlsPort
-from quorate.node import listening
+from quorate.node import listen_sockets
 
 if TYPE_CHECKING:
     from quorate.api.port.http1 import Uvicorn
@@ -257,7 +257,7 @@ def open_sockets(url: str, *, share_port: bool = False) -> list[socket.socket]:
     parts = urlsplit(url)
     if parts.scheme in ("unix", "unixs"):
         return [_unix_socket(Path(parts.netloc + parts.path))]
-    bound = listening.bind(parts.hostname or "", parts.port or 0, reuse_port=share_port)
+    bound = listen_sockets.bind(parts.hostname or "", parts.port or 0, reuse_port=share_port)
     try:
         for one in bound:
             one.listen(BACKLOG)

@@ -15,9 +15,10 @@ import ssl
 from collections.abc import Callable
 from typing import Any, Final, cast
 
-from quorate.node import logs, tls, tls_contexts
-from quorate.node.tls import PeerRefused, TlsFiles
-from quorate.node.tls_failures import CLOSED, HANDSHAKE_TIMEOUT, NOT_TLS, Refusals, explain
+from quorate.node import logs
+from quorate.node.tls import contexts, policy
+from quorate.node.tls.failures import CLOSED, HANDSHAKE_TIMEOUT, NOT_TLS, Refusals, explain
+from quorate.node.tls.policy import PeerRefused, TlsFiles
 
 log = logs.named()
 
@@ -39,7 +40,7 @@ class TlsPort:
 
     def __init__(self, files: TlsFiles) -> None:
         """Raises OSError, ssl.SSLError or ValueError if the files are not usable."""
-        self.context = tls_contexts.server_context(files, ALPN)
+        self.context = contexts.server_context(files, ALPN)
         self.refusals = Refusals(log, "rejected connection on client endpoint")
         self.handshakes: dict[Encrypted, None] = {}  # oldest first
         self._files = files
@@ -53,7 +54,7 @@ class TlsPort:
         """Return the name under which the client's calls run. It is empty without --client-cert-auth. Raises
         PeerRefused.
         """
-        name = tls.check_peer(self._files, connection, address)
+        name = policy.check_peer(self._files, connection, address)
         return name if self._files.client_cert_auth else ""
 
     def abort(self) -> None:

@@ -13,7 +13,7 @@ from quorate.api.calls.protocols import CallStream, Cancel, Done
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.permission import Permission
 from quorate.api.v3rpc.snapshot import Download
-from quorate.node import board
+from quorate.node.process import board
 from quorate.proto.rpc_pb2 import (
     AlarmRequest,
     DefragmentRequest,

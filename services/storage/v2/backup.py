@@ -12,8 +12,8 @@ from pathlib import Path
 from struct import Struct
 from typing import Final
 
-from quorate.storage import schema
-from quorate.storage.bbolt_writer import Bucket, leaves
+from quorate.storage.bbolt.writer import Bucket, leaves
+from quorate.storage.db import schema
 from quorate.storage.v2 import tables
 from quorate.storage.v2.statistics import Statistics
 from quorate.storage.v2.store import ROOT

@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from quorate.storage.schema import opened, sealed
+from quorate.storage.db.schema import opened, sealed
 from quorate.storage.v2.history import Change
 from quorate.storage.v2.nodes import Node
 from quorate.storage.v2.store import KEYS_ROOT, ROOT, Store

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from pydantic import Field
 
 from quorate.api.http.rest.models import Model
-from quorate.node import board
+from quorate.node.process import board
 from quorate.proto import rpc_pb2 as rpc
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from quorate.api.http.rest.models import Model
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader
-from quorate.node import profiling
+from quorate.node.process import profiler
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.errors import Code
 
@@ -134,7 +134,7 @@ async def _ask(run_path: Path | None, part: str, worker: int, question: str, wit
         return None
     try:
         async with asyncio.timeout(within_s):
-            reader, writer = await asyncio.open_unix_connection(profiling.socket_path(run_path, part, worker))
+            reader, writer = await asyncio.open_unix_connection(profiler.socket_path(run_path, part, worker))
             try:
                 writer.write(question.encode())
                 return await reader.read(-1)

@@ -19,7 +19,7 @@ from quorate.api.http.v2.members import Members
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
 from quorate.api.http.v2.users import Users
-from quorate.node.config import Config
+from quorate.node.settings.config import Config
 
 BCRYPT_COST: Final = 10  # etcd's v2 API does not follow --bcrypt-cost
 

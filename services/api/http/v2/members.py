@@ -8,7 +8,7 @@ from quorate.api.calls.protocols import NO_METADATA, Failed, UnaryCalls, call
 from quorate.api.http.v2 import bodies
 from quorate.api.http.v2.access import Access
 from quorate.api.http.v2.answers import INTERNAL, PLAIN, Answer, Refused, Request, document, wrong_method
-from quorate.node.flags import read_urls
+from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 

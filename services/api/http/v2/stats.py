@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Protocol
 
 from quorate.api.http.v2.answers import JSON, Answer, Refused, Request, wrong_method
-from quorate.node.go_values import duration_text
+from quorate.node.settings.go_values import duration_text
 from quorate.wire import go_json
 
 MINUTE_S: Final = 60
@@ -21,7 +21,7 @@ class Figures(Protocol):
     started_at: datetime
 
     async def traffic(self) -> dict[str, Any]:
-        """See `consensus.figures`. Raises Failed."""
+        """See `consensus.metrics.traffic`. Raises Failed."""
 
     def member_id(self) -> int: ...
 

@@ -1,0 +1,1 @@
+"""The kinds of faults. Importing a module registers its faults."""

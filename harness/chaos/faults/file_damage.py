@@ -1,0 +1,237 @@
+"""Faults of stored data: flipped bits, truncated, lost or outdated files, on one member at a time, which heals itself.
+
+Healing needs a majority of members with intact data. The next member is therefore damaged only when the last one votes
+again and has verified all its files. The end of a log is lost only after all other members have its entries: else the
+member could elect a leader without them before anybody notices the loss.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import shutil
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import grpc
+
+from harness.chaos.cluster import Battlefield, Member, until_ready
+from harness.chaos.faults.registry import NotNow, anyone_free, fault
+from quorate.proto import rpc_pb2
+
+Damage = Callable[[Path, random.Random], str]  # changes files of the directory `member` and describes the change
+
+READ_OVER_S: Final = 3.0  # a started node verifies the database in the background
+POLL_S: Final = 0.3
+LOG_HEADER_BYTES: Final = 4096
+BITS_MAX: Final = 20
+OTHERS_S: Final = 10.0  # for a write at each other member; other faults may prevent it
+COPY_BYTES: Final = 64 << 20  # free space that is enough for an old copy of the files
+
+
+def turn_bits_of_log(member: Path, dice: random.Random) -> str:
+    """Flip one bit in each of some segments, within the written part."""
+    segments = _segments(member)
+    if not segments:
+        raise NotNow
+    chosen = dice.sample(segments, dice.randrange(1, min(3, len(segments)) + 1))
+    for path in chosen:
+        _turn(path, dice.randrange(8 * max(LOG_HEADER_BYTES, len(path.read_bytes().rstrip(b"\0")))))
+    return f"a bit of {' '.join(path.name for path in chosen)}"
+
+
+def lose_segment(member: Path, dice: random.Random) -> str:
+    """Delete a segment that is not the last."""
+    segments = _segments(member)
+    if len(segments) < 2:
+        raise NotNow
+    path = dice.choice(segments[:-1])
+    if dice.random() < 0.3:
+        path.unlink()
+        return f"{path.name} is gone"
+    size = dice.randrange(len(path.read_bytes().rstrip(b"\0")))
+    os.truncate(path, size)
+    return f"{path.name} cut to {size} bytes"
+
+
+def lose_membership(member: Path, dice: random.Random) -> str:
+    copies = sorted((member / "wal").glob("meta.*"))
+    if not copies:
+        raise NotNow
+    for path in copies:
+        _turn(path, dice.randrange(8 * path.stat().st_size))
+    return "a bit of each copy of the membership"
+
+
+def turn_bits_of_database(member: Path, dice: random.Random) -> str:
+    path, bits = _database(member), dice.randrange(1, BITS_MAX)
+    for _ in range(bits):
+        _turn(path, dice.randrange(8 * path.stat().st_size))
+    return f"{bits} bits of the database"
+
+
+def cut_database(member: Path, dice: random.Random) -> str:
+    path = _database(member)
+    size = dice.randrange(path.stat().st_size)
+    os.truncate(path, size)
+    return f"the database cut to {size} bytes"
+
+
+DAMAGES: Final[dict[str, Damage]] = {
+    "bits of the log turn": turn_bits_of_log,
+    "a segment of the log is lost": lose_segment,
+    "the membership is lost": lose_membership,
+    "bits of the database turn": turn_bits_of_database,
+    "the database is cut": cut_database,
+}
+
+
+def _three(field: Battlefield) -> str:
+    return "" if len(field.nodes) >= 3 else "fewer than three members do not heal"
+
+
+async def damage_stopped(damage: Damage, field: Battlefield, dice: random.Random, seconds: float) -> None:
+    """Damage files while the node is down, then start it at once."""
+    node = _victim(field, dice)
+    async with field.renewal:
+        with _excused(node):
+            async with node.busy:
+                await asyncio.to_thread(node.stop if dice.random() < 0.5 else node.kill)
+                try:
+                    what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
+                    field.note(f"damage to {node.name}: {what}")
+                finally:
+                    node.start()
+            await _until_healed(field, node)
+
+
+async def damage_running(damage: Damage, field: Battlefield, dice: random.Random, seconds: float) -> None:
+    """Damage files under the running node, which may or may not notice. Restart it after a while."""
+    node = _victim(field, dice)
+    async with field.renewal:
+        with _excused(node):
+            async with node.busy:
+                try:
+                    what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
+                    field.note(f"damage to {node.name}, which runs: {what}")
+                    await asyncio.sleep(seconds)
+                finally:
+                    await asyncio.to_thread(node.kill)
+                    node.start()
+            await _until_healed(field, node)
+
+
+async def go_back(folders: tuple[str, ...], field: Battlefield, dice: random.Random, seconds: float) -> None:
+    """Copy folders of a member, let it acknowledge further writes, and put the old copy back."""
+    node = _victim(field, dice)
+    member, past = node.data_dir / "member", field.directory / "past"
+    async with field.renewal:
+        with _excused(node):
+            async with _switched_off(node):
+                await asyncio.to_thread(replace_folders, member, past, folders)
+            await until_ready(field, node)
+            await asyncio.sleep(seconds)
+            async with _switched_off(node):
+                others = [until_ready(field, other, OTHERS_S) for other in field.nodes if other is not node]
+                if not all(await asyncio.gather(*others)) or node.troubles or node.free_bytes() < COPY_BYTES:
+                    raise NotNow
+                await asyncio.to_thread(replace_folders, past, member, folders)
+                if node.disk is not None:
+                    await asyncio.to_thread(node.disk.sync)
+                field.note(f"damage to {node.name}: an earlier state of {' and '.join(folders)}")
+            await _until_healed(field, node)
+
+
+def replace_folders(source: Path, target: Path, folders: tuple[str, ...]) -> None:
+    """Give these folders of `target` exactly the content that they have in `source`."""
+    if not all((source / folder).is_dir() for folder in folders):
+        raise NotNow
+    for folder in folders:
+        shutil.rmtree(target / folder, ignore_errors=True)
+        shutil.copytree(source / folder, target / folder)
+
+
+@asynccontextmanager
+async def _switched_off(node: Member) -> AsyncIterator[None]:
+    async with node.busy:
+        await asyncio.to_thread(node.kill)
+        try:
+            yield
+        finally:
+            node.start()
+
+
+fault("the log goes back in time", _three)(partial(go_back, ("wal",)))
+fault("the database goes back in time", _three)(partial(go_back, ("snap",)))
+fault("the machine goes back in time", _three)(partial(go_back, ("wal", "snap")))
+for _name, _damage in DAMAGES.items():
+    fault(_name, _three)(partial(damage_stopped, _damage))
+fault("bits of the log turn under a running member", _three)(partial(damage_running, turn_bits_of_log))
+fault("bits of the database turn under a running member", _three)(partial(damage_running, turn_bits_of_database))
+
+
+def _victim(field: Battlefield, dice: random.Random) -> Member:
+    if field.renewal.locked():
+        raise NotNow  # one member at a time
+    return anyone_free(field, dice)
+
+
+@contextmanager
+def _excused(node: Member) -> Iterator[None]:
+    """Permit the node to end with an error."""
+    node.may_trace = True
+    node.stopped_by.append("damage")
+    try:
+        yield
+    finally:
+        node.stopped_by.remove("damage")
+
+
+async def _until_healed(field: Battlefield, node: Member) -> None:
+    """Return when the member votes and reports no damage."""
+    await asyncio.sleep(READ_OVER_S)
+    began = asyncio.get_running_loop().time()
+    while not await _is_healed(field, node):  # noqa: ASYNC110 - the state of another process
+        await asyncio.sleep(POLL_S)
+    field.note(f"{node.name} has healed, {asyncio.get_running_loop().time() - began:.1f} s later")
+
+
+async def _is_healed(field: Battlefield, node: Member) -> bool:
+    status = await field.status(node)
+    if status is None or any(error.startswith("quorate:") for error in status.errors):
+        return False
+    members = await field.members([other for other in field.nodes if other is not node])
+    mine = next((member for member in members or () if member.ID == status.header.member_id), None)
+    if mine is None or mine.isLearner:
+        return False
+    field.network.know(mine.ID, field.nodes.index(node))
+    put = rpc_pb2.PutRequest(key=b"healed", value=node.name.encode())
+    try:
+        await field.callers[node.name].unary("KV/Put", put, 3.0)
+    except grpc.RpcError:
+        return False
+    return True
+
+
+def _segments(member: Path) -> list[Path]:
+    return sorted((member / "wal").glob("*-*.wal"))
+
+
+def _database(member: Path) -> Path:
+    """The database file; a member that has just started may not have one yet."""
+    path = member / "snap" / "db"
+    if not path.exists() or not path.stat().st_size:
+        raise NotNow
+    return path
+
+
+def _turn(path: Path, bit: int) -> None:
+    with path.open("r+b") as file:
+        file.seek(bit // 8)
+        byte = file.read(1)[0]
+        file.seek(bit // 8)
+        file.write(bytes((byte ^ 1 << bit % 8,)))

@@ -1,0 +1,179 @@
+"""Faults of processes: killed, paused or asked to stop; single services, whole nodes, and all nodes at once."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import random
+import signal
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, suppress
+from functools import partial
+
+from harness import processes
+from harness.chaos.cluster import Battlefield, Member, until_ready
+from harness.chaos.faults.registry import NotNow, anyone_free, fault, several, victim
+from harness.cluster import SERVICES, Service, service_pids
+
+KILLS_MAX = 3  # of one service in a row: it may still be starting
+RESTARTED_WITHIN_S = 40.0  # a node restarts a paused service after about 16 s; faults this long occur alone
+HANG_KILL = "service hangs; killing it"
+
+
+def unexplained_kills(node: Member) -> Iterator[str]:
+    """The log lines in which the node killed a service that no fault had paused alone."""
+    for line in node.log_path.read_text(errors="replace").splitlines():
+        if HANG_KILL in line and json.loads(line[line.index("{") :])["pid"] not in node.paused_pids:
+            yield line
+
+
+def _signal(pids: list[int], number: int) -> None:
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+async def kill_service(service: Service, field: Battlefield, dice: random.Random, seconds: float) -> None:
+    node = await victim(field, dice)
+    with node.in_trouble("kill"):
+        for _ in range(dice.randrange(KILLS_MAX) + 1):
+            pids = service_pids(node, service)
+            field.note(f"kill {service} of {node.name} {pids}")
+            _signal(pids, signal.SIGKILL)
+            await asyncio.sleep(min(seconds, 1.5))
+
+
+async def pause_service(service: Service, field: Battlefield, dice: random.Random, seconds: float) -> None:
+    node = await victim(field, dice)
+    pids = service_pids(node, service)
+    node.paused_pids.update(pids)
+    await _pause(field, node, pids, service, seconds)
+    if seconds >= RESTARTED_WITHIN_S and set(pids) & set(processes.marked(node.mark)):
+        field.late(f"{service} of {node.name} stood still for {seconds:.0f} s and was not restarted")
+
+
+async def _pause(field: Battlefield, node: Member, pids: list[int], what: str, seconds: float) -> None:
+    field.note(f"pause {what} of {node.name}")
+    with node.in_trouble("pause"):
+        _signal(pids, signal.SIGSTOP)
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            alive = set(processes.marked(node.mark))
+            _signal([pid for pid in pids if pid in alive], signal.SIGCONT)
+            field.note(f"continue {what} of {node.name}")
+
+
+for _service in SERVICES:
+    fault(f"kill {_service}")(partial(kill_service, _service))
+    fault(f"pause {_service}")(partial(pause_service, _service))
+
+
+@fault("stutter")
+async def stutter(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    """Pause and continue a process again and again, as on an overloaded machine."""
+    node, service = await victim(field, dice), dice.choice(SERVICES)
+    field.note(f"stutter {service} of {node.name}")
+    ends = asyncio.get_running_loop().time() + seconds
+    with node.in_trouble("stutter"):
+        while asyncio.get_running_loop().time() < ends:
+            pids = service_pids(node, service)
+            _signal(pids, signal.SIGSTOP)
+            try:
+                await asyncio.sleep(dice.uniform(0.05, 0.4))
+            finally:
+                alive = set(processes.marked(node.mark))
+                _signal([pid for pid in pids if pid in alive], signal.SIGCONT)
+            await asyncio.sleep(dice.uniform(0.01, 0.2))
+
+
+@fault("pause node")
+async def pause_node(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    node = await victim(field, dice)
+    await _pause(field, node, processes.marked(node.mark), "all", seconds)
+
+
+@fault("pause all nodes")
+async def pause_all(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    async with asyncio.TaskGroup() as group:
+        for node in field.nodes:
+            await asyncio.sleep(dice.random() * 0.1)
+            group.create_task(_pause(field, node, processes.marked(node.mark), "all", min(seconds, 3.0)))
+
+
+@fault("kill supervisor")
+async def kill_supervisor(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    """Kill the supervisor. The kernel then ends its services, and `watch_over` restarts the node."""
+    node = await victim(field, dice)
+    if node.busy.locked():
+        raise NotNow
+    node.stopped_by.append("kill supervisor")
+    try:
+        field.note(f"kill the supervisor of {node.name}")
+        if node.process is not None:
+            node.process.kill()
+        await asyncio.sleep(max(1.0, seconds))
+        await field.look_after(node)  # in case `watch_over` was waiting for another node
+    finally:
+        node.stopped_by.remove("kill supervisor")
+
+
+async def down(field: Battlefield, node: Member, seconds: float, how: str) -> None:
+    """Keep a node down for a while. The caller holds its lock."""
+    field.note(f"{how} {node.name}")
+    if how == "stop":
+        if node.process is not None:
+            node.process.terminate()
+        await asyncio.to_thread(node.stop)
+    else:
+        await asyncio.to_thread(node.kill)
+    try:
+        await asyncio.sleep(seconds)
+    finally:
+        field.note(f"start {node.name}")
+        node.start()
+
+
+@fault("kill node", weight=2)
+async def kill_node(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    node = anyone_free(field, dice)
+    async with node.busy:
+        await down(field, node, seconds, "kill")
+
+
+@fault("kill leader node")
+async def kill_leader(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    node = await field.leader(1.0)
+    if node is None or node.busy.locked():
+        raise NotNow
+    async with node.busy:
+        await down(field, node, seconds, "kill")
+
+
+@fault("stop leader node")
+async def stop_leader(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    node = await field.leader(1.0)
+    if node is None or node.busy.locked():
+        raise NotNow
+    async with node.busy:
+        await down(field, node, seconds, "stop")
+
+
+@fault("kill all nodes")
+async def kill_all(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    async with AsyncExitStack() as stack:
+        for node in field.nodes:
+            await stack.enter_async_context(node.busy)
+        field.note("kill all nodes")
+        await asyncio.gather(*(asyncio.to_thread(node.kill) for node in field.nodes))
+        for node in field.nodes:
+            node.start()
+
+
+@fault("rolling restart", several)
+async def rolling_restart(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    for node in dice.sample(field.nodes, len(field.nodes)):
+        async with node.busy:
+            await down(field, node, 0.0, dice.choice(("stop", "kill")))
+        await until_ready(field, node, 10.0)

@@ -1,0 +1,44 @@
+"""Faults that strike a member while it starts."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import signal
+from contextlib import suppress
+from typing import Final
+
+from harness.chaos.cluster import Battlefield
+from harness.chaos.faults import network
+from harness.chaos.faults.processes import down
+from harness.chaos.faults.registry import anyone_free, fault, several
+from harness.chaos.links import Rule
+from harness.cluster import SERVICES, service_pids
+
+START_S: Final = 3.0  # about the time until a member serves
+
+
+@fault("kill a member while it starts")
+async def kill_while_starting(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    """Kill one of its services, or the whole node, at random moments of two starts."""
+    node = anyone_free(field, dice)
+    async with node.busy:
+        for _ in range(2):
+            await down(field, node, 0.0, "kill")
+            await asyncio.sleep(dice.uniform(0.0, START_S))
+            service = dice.choice(SERVICES)
+            field.note(f"kill {service} of {node.name} while it starts")
+            for pid in service_pids(node, service):
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            await asyncio.sleep(dice.uniform(0.0, 1.0))
+
+
+@fault("a member starts behind a partition", several)
+async def start_isolated(field: Battlefield, dice: random.Random, seconds: float) -> None:
+    node = anyone_free(field, dice)
+    pairs = [pair for pair in network.everyone(field) if field.nodes.index(node) in pair]
+    async with asyncio.TaskGroup() as group, node.busy:
+        group.create_task(network.during(field, "isolated", pairs, Rule(cut=True), START_S + seconds))
+        await down(field, node, 0.0, "kill")

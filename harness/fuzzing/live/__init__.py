@@ -1,0 +1,1 @@
+"""The targets that send their input to a running node."""

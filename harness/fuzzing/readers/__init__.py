@@ -1,0 +1,1 @@
+"""The targets that run one reader in this process."""

@@ -1,0 +1,1 @@
+"""Mistakes that are planted into simulated clusters, to prove that some seed detects each of them."""

@@ -1,0 +1,173 @@
+"""Mistakes of the watch and api processes, planted like those in `bank`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from quorate.api.calls import ring, watches
+from quorate.consensus.loop import direct_reads
+from quorate.storage import publisher
+from quorate.storage.mvcc import kvstore
+from quorate.storage.mvcc.events import pack_events
+from quorate.storage.reads import direct_reads as permission
+from quorate.watch import broadcaster, groups
+from quorate.wire import messages
+from quorate.wire.messages import EVENTS, Kind, Part
+from quorate.wire.watching import MARK, Told
+
+Patch = pytest.MonkeyPatch
+
+
+# Watch
+
+
+def a_gap_is_skipped(patch: Patch) -> None:
+    """etcd #17529: missed events are not read from the history."""
+
+    def _read_gap(self: Any, last_revision: int) -> None:
+        self.revision = last_revision
+
+    patch.setattr(broadcaster.Hub, "_read_gap", _read_gap)
+
+
+def replayed_events_are_sent_again(patch: Patch) -> None:
+    """etcd #15271, #17247: a watch goes back in time."""
+    take = broadcaster.Hub._take
+
+    def _take(self: Any, body: bytes, with_previous: bool) -> None:
+        before, after, _count = EVENTS.unpack_from(body)
+        if before < after <= self.revision:
+            self.revision = before
+        take(self, body, with_previous)
+
+    patch.setattr(broadcaster.Hub, "_take", _take)
+
+
+def a_restarted_watch_process_begins_at_the_present(patch: Patch) -> None:
+    opened = watches.Watches.opened
+
+    def reopened(self: Any, send: Any) -> None:
+        for interest in self._interests.values():
+            interest.next_revision = 1 << 40 if interest.is_live else interest.next_revision
+        opened(self, send)
+
+    patch.setattr(watches.Watches, "opened", reopened)
+
+
+def a_restarted_watch_process_sends_everything_again(patch: Patch) -> None:
+    opened = watches.Watches.opened
+
+    def reopened(self: Any, send: Any) -> None:
+        self.revision = 1
+        opened(self, send)
+
+    patch.setattr(watches.Watches, "opened", reopened)
+
+
+def a_progress_mark_is_too_high(patch: Patch) -> None:
+    """etcd #15220: a progress notification is ahead of the delivered events."""
+
+    class Generous:
+        @staticmethod
+        def pack(kind: Told, revision: int) -> bytes:
+            return MARK.pack(kind, revision + 2)
+
+    patch.setattr(broadcaster, "MARK", Generous)
+
+
+def filters_are_ignored(patch: Patch) -> None:
+    patch.setattr(groups.Fan, "wants", lambda self, is_tombstone: True)
+
+
+def a_resumed_stream_skips_missed_events(patch: Patch) -> None:
+    def resume(self: Any, worker: Any, number: int) -> None:
+        stream = worker.stream(number)
+        if stream.held:
+            stream.held = False
+            worker.held_streams -= 1
+
+    patch.setattr(broadcaster.Hub, "resume", resume)
+
+
+def the_previous_value_is_of_another_change(patch: Patch) -> None:
+    previous_blobs = kvstore.Store.previous_blobs
+
+    def shifted(self: Any, rows: Any) -> Any:
+        return iter([*list(previous_blobs(self, rows))[1:], None])
+
+    patch.setattr(kvstore.Store, "previous_blobs", shifted)
+
+
+def the_last_change_is_not_published(patch: Patch) -> None:
+    pack = pack_events
+
+    def packed(store: Any, rows: Any, *arguments: Any) -> Any:
+        return pack(store, rows[:-1] if len(rows) > 1 else rows, *arguments)
+
+    patch.setattr(publisher, "pack_events", packed)
+
+
+# The api process
+
+
+def unanswered_writes_are_repeated(patch: Patch) -> None:
+    """jetcd: a write of unknown fate is carried out twice."""
+    send = ring.Ring._send_chunks
+    lost = ring.Ring._lost_with
+
+    def _send_chunks(self: Any, lane: Any, origin: Any) -> None:
+        chunks = [*lane.full, *([lane.open] if lane.open is not None else [])]
+        packed = [(chunk, messages.pack_chunk(origin, chunk.number, chunk.commands)) for chunk in chunks]
+        send(self, lane, origin)
+        for chunk, body in packed:
+            chunk.packed = body
+
+    def lost_with(part: Part) -> tuple[int, ...]:
+        return (*lost(part), Kind.PROPOSE)
+
+    patch.setattr(ring.Ring, "_send_chunks", _send_chunks)
+    patch.setattr(ring.Ring, "_lost_with", staticmethod(lost_with))
+
+
+def linearizable_reads_skip_the_quorum(patch: Patch) -> None:
+    """etcd 0.4, Consul: reads without a quorum round."""
+    init = ring.Ring.__init__
+
+    def begun(self: Any, *arguments: Any, **named: Any) -> None:
+        init(self, *arguments, **named)
+        self.reads = self.local
+
+    patch.setattr(ring.Lane, "redirect", lambda self, kind, channel: None)
+    patch.setattr(ring.Ring, "__init__", begun)
+
+
+def direct_reads_continue_with_more_voters(patch: Patch) -> None:
+    """A single-member cluster lets storage answer linearizable reads directly. The permission survives the second
+    voter.
+    """
+    patch.setattr(direct_reads.DirectReads, "have_ended", lambda _self: True)
+    patch.setattr(permission.DirectReads, "end", lambda _self: None)
+
+
+def direct_reads_start_before_the_replay_ends(patch: Patch) -> None:
+    tell = direct_reads.DirectReads._tell
+    patch.setattr(direct_reads.DirectReads, "_tell", lambda self, index: tell(self, min(index, 1)))
+
+
+def answers_for_a_predecessor_are_accepted(patch: Patch) -> None:
+    """Chunk numbers restart with each worker, and answers are accepted without a check of their incarnation."""
+    results = ring.Ring._on_results
+
+    def _on_results(self: Any, body: bytes) -> None:
+        number, _, first, count = messages.RESULTS.unpack_from(body)
+        head = messages.RESULTS.pack(number, self._endpoint.incarnation, first, count)
+        results(self, head + body[messages.RESULTS.size :])
+
+    def pack_chunk(origin: messages.Origin, number: int, commands: list[bytes]) -> bytes:
+        return pack(origin, number % 7 + 1, commands)
+
+    pack = messages.pack_chunk
+    patch.setattr(ring.Ring, "_on_results", _on_results)
+    patch.setattr(messages, "pack_chunk", pack_chunk)

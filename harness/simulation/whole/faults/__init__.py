@@ -1,0 +1,1 @@
+"""The faults of a simulated cluster, and the work of its operators."""

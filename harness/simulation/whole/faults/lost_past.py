@@ -1,0 +1,105 @@
+"""Disks of one member that return to an earlier state: the log's, the database's, or both.
+
+All data synced and acknowledged since then is gone, and the rest looks undamaged. Raft excludes this fault, so a
+cluster need not survive every such loss. The requirement is weaker: while the other members are healthy, the member has
+to detect the loss or to get all data again. All other faults are therefore suspended from the loss until then, so that
+never more than a minority is faulty.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from harness.simulation.whole.system.world import SECOND, Violation
+
+if TYPE_CHECKING:
+    from harness.simulation.whole.faults.attacks import Attack
+    from harness.simulation.whole.node import SimNode
+
+QUIET = 2 * SECOND  # after other faults, until their effects have ended
+PATIENCE = 180 * SECOND  # until the member has all data again: a new id, an image and a vote take time
+LAG_MAX = 20  # entries that may still be on their way to a healthy member
+PLACES = ("log", "log without its membership", "database", "machine")
+
+
+class Past:
+    """The content of a member's disks at one moment."""
+
+    def __init__(self, node: SimNode) -> None:
+        path = node.config.database_path
+        self._files = [path, path.with_name(path.name + "-wal")]
+        self._database = [file.read_bytes() if file.exists() else None for file in self._files]
+        self._log = node.disk.image()
+
+    def put_back(self, node: SimNode, place: str) -> None:
+        """Restore the content. The machine must be off."""
+        if place != "database":
+            kept = {} if place != "log without its membership" else node.disk.image()
+            newer = {name: data for name, data in kept.items() if Path(name).name.startswith("meta.")}
+            node.disk.put_back({**self._log, **newer})
+        if place in ("database", "machine"):
+            for file, data in zip(self._files, self._database, strict=True):
+                file.unlink(missing_ok=True)
+                if data is not None:
+                    file.write_bytes(data)
+
+
+def forget(attack: Attack) -> None:
+    """Return one of the member's disks to its present state when the duration is over."""
+    cluster, node = attack.cluster, attack.node
+    if cluster.is_changing or len(cluster.members()) < 3 or not has_everything(node):
+        return
+    cluster.is_changing = True
+    past, place = Past(node), attack.rng.choice(PLACES)
+    attack.world.after(attack.duration, _rest, attack, past, place)
+
+
+def _rest(attack: Attack, past: Past, place: str) -> None:
+    """End all other faults."""
+    if not attack.cluster.world_calm:
+        attack.cluster.rest()
+        attack.world.after(QUIET, _strike, attack, past, place)
+
+
+def _strike(attack: Attack, past: Past, place: str) -> None:
+    """Restore the old content as soon as all members have all committed entries."""
+    cluster, node, world = attack.cluster, attack.node, attack.world
+    if cluster.world_calm:
+        return
+    if node.is_gone:  # it was removed in the meantime
+        cluster.is_changing = cluster.is_resting = False
+        return
+    if not cluster.has_converged():
+        world.after(SECOND // 10, _strike, attack, past, place)
+        return
+    cluster.count(f"lost past of the {place}")
+    cluster.may_rot = node.has_rotted = True
+    node.switch_off(attack.rng.randint(SECOND // 10, 5 * SECOND))
+    past.put_back(node, place)
+    await_recovery(attack, place)
+
+
+def await_recovery(attack: Attack, place: str) -> None:
+    """Demand that the member gets all data again, and let other faults begin then."""
+    _await(attack, place, attack.world.now + PATIENCE + 20 * attack.node.knobs.election_ms * 1000)
+
+
+def _await(attack: Attack, place: str, until: int) -> None:
+    cluster, node, world = attack.cluster, attack.node, attack.world
+    if cluster.world_calm:
+        return  # the end of the run has the same requirement
+    if node.is_gone or has_everything(node):
+        cluster.is_changing = cluster.is_resting = False
+    elif world.now > until:
+        raise Violation(f"{node.name} lost the past of its {place}, and neither noticed it nor got everything again")
+    else:
+        world.after(SECOND, _await, attack, place, until)
+
+
+def has_everything(node: SimNode) -> bool:
+    """Whether the node serves, votes again if it did before, and has applied all but the latest committed entries."""
+    leader, state = node.cluster.leader(), node.storage.state
+    if leader is None or leader.consensus.driver is None or state is None or not node.consensus.has_healed:
+        return False
+    return leader.consensus.driver.core.commit_index - state.database.marks.applied_index <= LAG_MAX

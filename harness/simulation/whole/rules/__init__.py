@@ -1,0 +1,1 @@
+"""The rules that are checked during a run."""

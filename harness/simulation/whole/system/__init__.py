@@ -1,0 +1,1 @@
+"""The simulated operating system: time, disks, threads and local sockets."""

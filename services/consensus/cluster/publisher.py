@@ -1,0 +1,91 @@
+"""Publishes attributes through the log: this member's name and client urls, and as leader the cluster version.
+
+Clients are served only after the member is published. Before that, other clients could not find it in the member list.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from typing import Final
+
+from quorate.consensus.cluster.gate import Gate
+from quorate.consensus.loop.driver import Driver
+from quorate.consensus.members.membership import pack_attributes, pack_cluster_version
+from quorate.consensus.raft.messages import NOBODY, EntryKind
+from quorate.consensus.raft.messages import Role as RaftRole
+from quorate.node import logs
+from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
+
+log = logs.named("publisher")
+
+RETRY_S: Final = 1.0  # a proposal may be lost on its way to the leader
+RETRY_S_MAX: Final = 8.0  # for a member that lags behind its own proposal; etcd repeats every 7 s
+
+
+class Publisher:
+    """Repeats the proposals until they are in the log."""
+
+    def __init__(self, driver: Driver, name: str, client_urls: list[str]) -> None:
+        self._driver = driver
+        self._gate = Gate(driver)
+        self._name = name
+        self._client_urls = tuple(client_urls)
+        self._announced = False
+        self._next_try = 0.0
+        self._retry_s = RETRY_S
+        self._leader_id = NOBODY
+        driver.roles.is_published = self._is_in_log()
+
+    def propose_missing(self, now: float) -> None:
+        """Propose missing attributes: once for each new leader, then at growing intervals."""
+        driver = self._driver
+        core = driver.core
+        membership = driver.membership
+        own = membership.members.get(driver.member_id)
+        if core.leader_id == NOBODY or own is None:
+            return
+        if not core.stable_index:
+            return  # published with an empty log, it would count as a lost disk (`handshake.has_forgotten`)
+        is_published = self._is_in_log()
+        if is_published and not self._announced:
+            self._announced = driver.roles.is_published = True
+            log.info(
+                "published local member to cluster through raft",
+                local_member_id=f"{own.id:x}",
+                cluster_id=f"{membership.cluster_id:x}",
+            )
+        version = ""
+        if core.role is RaftRole.LEADER:
+            too_old = {0} if membership.level.number else set()  # such a member applies no further entries
+            version = new_cluster_version(membership.cluster_version, self._gate.known_levels() - too_old)
+        if is_published and not version:
+            self._leader_id = NOBODY  # the next proposal need not wait
+            return
+        if now < self._next_try and core.leader_id == self._leader_id:
+            return
+        self._retry_s = RETRY_S if core.leader_id != self._leader_id else min(2 * self._retry_s, RETRY_S_MAX)
+        self._leader_id = core.leader_id
+        self._next_try = now + self._retry_s
+        if not is_published:
+            core.propose(pack_attributes(own.id, self._name, self._client_urls), kind=EntryKind.ATTR)
+            driver.schedule()
+        if version:
+            core.propose(pack_cluster_version(version), kind=EntryKind.ATTR)
+            driver.schedule()
+
+    def _is_in_log(self) -> bool:
+        own = self._driver.membership.members.get(self._driver.member_id)
+        return own is not None and (own.name, own.client_urls) == (self._name, self._client_urls)
+
+
+def new_cluster_version(current: str, known: Set[int | None]) -> str:
+    """The cluster version to set; empty to leave the current one.
+
+    `known` has the levels that the members know, and None if one is not connected. The members of a new cluster are all
+    new, so it does not wait for them. The version falls again when a member goes back to 0.1.0, because it selects a
+    rule of the state machine (`storage.machine.judge`).
+    """
+    if current and None in known and 0 not in known:
+        return ""
+    wanted = CLUSTER_VERSION_OF_LEVEL_0 if 0 in known else CLUSTER_VERSION
+    return "" if wanted == current else wanted

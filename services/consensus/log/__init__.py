@@ -1,0 +1,1 @@
+"""The Raft log on disk: its files, their encoding, and the detection of damage."""

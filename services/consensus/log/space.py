@@ -1,0 +1,71 @@
+"""Tracks the remaining space of the log while the disk has no room for another segment.
+
+A batch that does not fit would end the process in the middle of a write. Entries are therefore checked against the free
+space in the existing segments before they are accepted.
+"""
+
+from __future__ import annotations
+
+from quorate.consensus.log.wal import ENTRY_BYTES, Wal
+from quorate.node import logs
+from quorate.node.problem_log import Lasting
+
+log = logs.named("raft")
+
+
+class Room:
+    """The free space. Read from the log once a tick; accepted entries are subtracted in between."""
+
+    def __init__(self, wal: Wal) -> None:
+        self.has_room = True  # False: refuse writes of clients; another member should lead
+        self._wal = wal
+        self._left_bytes: int | None = None  # None while the disk has room for further segments
+        self._was_short = False  # entries were rejected since the disk had room last
+        self._full_disk = Lasting(log, "there is room for the log again")
+
+    def refresh(self, now: float) -> None:
+        """Read the free space from the log."""
+        wal = self._wal
+        has_room = wal.has_room()
+        reason = wal.lacks_room_because
+        self._left_bytes = None if reason is None else wal.room_bytes
+        self._was_short = self._was_short and reason is not None
+        self.has_room = has_room and not self._was_short
+        if not self.has_room:
+            self._full_disk.found(
+                now,
+                "no room for a further log segment; writes are refused",
+                directory=str(wal.directory),
+                error=reason.strerror if reason is not None else None,
+            )
+        elif self._full_disk.is_on:
+            self._full_disk.better(now)
+
+    @property
+    def is_tight(self) -> bool:
+        """True if the disk has no room for another segment."""
+        return self._left_bytes is not None
+
+    def takes(self, size: int) -> bool:
+        """True if entries of `size` bytes fit. Their size is subtracted at once.
+
+        Otherwise `has_room` is false from the next `refresh` on. A leader then hands over, and large requests need not
+        wait for it.
+        """
+        if self._left_bytes is None:
+            return True
+        if not self.has_room or size > self._left_bytes:
+            self._was_short = True
+            return False
+        self._left_bytes -= size
+        return True
+
+    def written(self) -> None:
+        """The accepted entries were written: read the free space again. Small segments fill up faster than a tick."""
+        if self._left_bytes is not None or self._wal.lacks_room_because is not None:
+            self._left_bytes = self._wal.room_bytes
+
+    @property
+    def takes_leader(self) -> bool:
+        """True if a leader's first entry fits."""
+        return self._left_bytes is None or self._left_bytes >= ENTRY_BYTES

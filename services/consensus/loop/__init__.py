@@ -1,0 +1,1 @@
+"""The Ready loop, and the parts that it drives in each turn."""

@@ -1,0 +1,478 @@
+"""The Ready loop: send messages, write entries to disk, then pass on committed entries. In that order.
+
+A turn processes all input from the node's other parts and from the peers. It combines all commands into one entry and
+all reads into one read index request, then fulfils Readys until the Raft core has none. The log is written inline:
+input that arrives during the disk write becomes the next batch. No timer is involved, so an idle node answers at once
+and a busy one batches by itself.
+
+The loop never decodes a command. Its work grows with chunks and entries, not with commands.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from quorate.consensus.log import loss_mark
+from quorate.consensus.log.space import Room
+from quorate.consensus.log.wal import ENTRY_BYTES, Wal
+from quorate.consensus.loop.commit_news import CommitNews
+from quorate.consensus.loop.direct_reads import DirectReads
+from quorate.consensus.loop.distrust import Distrust
+from quorate.consensus.loop.intake import Intake
+from quorate.consensus.loop.interfaces import Network, Parts, SnapshotCourier, Times
+from quorate.consensus.loop.proposals import Proposals
+from quorate.consensus.loop.read_quorum import ReadQuorum
+from quorate.consensus.loop.reads import Reads
+from quorate.consensus.loop.retention import Retention
+from quorate.consensus.loop.role_reports import RoleReports
+from quorate.consensus.loop.storage_stream import StorageStream
+from quorate.consensus.members.known_members import KnownMembers
+from quorate.consensus.members.membership import Member, Membership, Meta
+from quorate.consensus.members.meta import MetaFiles
+from quorate.consensus.peers.frames import PeerMessage
+from quorate.consensus.raft.core import RaftCore
+from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal
+from quorate.consensus.raft.messages import Role as RaftRole
+from quorate.node.process.lifecycle import OperatorError
+from quorate.wire import errors, levels, system
+from quorate.wire.messages import APPLIED, IMAGE, Kind, Part
+from quorate.wire.sockets import Address, Channel, Endpoint
+
+FRAMES_MAX: Final = 64  # received in one turn
+FLUSH_RETRY_S: Final = 0.001
+QUESTION_S: Final = 1.0
+STORAGE_S_MAX: Final = 10.0  # a starting member waits for storage before it votes or acknowledges, at most so long
+_BATCH: Final = int(EntryKind.BATCH)
+
+
+class Driver:
+    """Runs one member. Its neighbours are passed to `start`, because they need the driver themselves."""
+
+    parts: Parts
+    network: Network
+    courier: SnapshotCourier
+    intake: Intake
+    _news: CommitNews
+    _read_quorum: ReadQuorum
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        endpoint: Endpoint,
+        core: RaftCore,
+        wal: Wal,
+        meta: Meta,
+        meta_files: MetaFiles,
+        seen_index: int,
+        times: Times,
+        catchup_entries: int,
+    ) -> None:
+        """`meta.membership` is as of `seen_index`; the core hands out the committed entries after that."""
+        self.core = core
+        self.wal = wal
+        self.members = KnownMembers(meta.membership)
+        self.member_id = meta.member_id
+        self.known_level = levels.KNOWN
+        self.times = times
+        self.first_number = endpoint.incarnation << 32  # no answer to an earlier run matches a request of this one
+        self.proposals = Proposals(times.request_s, self.first_number, self._propose)
+        self.reads = Reads(times.request_s)
+        self.distrust = Distrust(meta.member_id, endpoint.incarnation)
+        self.slow_ticks = 0
+        self.paused_s = 0.0  # time in which this process did not run, as far as late ticks show it
+        self.failure: asyncio.Future[None] = loop.create_future()
+        self.seen_index = seen_index
+        self._loop = loop
+        self._endpoint = endpoint
+        self._hard_state = wal.hard_state
+        self._peer_inbox: list[PeerMessage] = []
+        self._turn_due = False
+        self._flush_due = False
+        self.room = Room(wal)
+        self.roles = RoleReports(core, self.members, meta.member_id, endpoint, self._leader_changed)
+        self._next_tick = 0.0
+        self._sure_at = 0.0
+        self._next_question = 0.0  # when to ask the quorum again about a database that is ahead of the log
+        self.is_overloaded = False  # storage has such a backlog that writes are refused
+        self.wanted_index = 0  # the newest committed entry for which a client waits
+        retention = self._retention = Retention(
+            core, wal, meta, meta_files, catchup_entries, lambda: self.courier.held_index()
+        )
+        storage = endpoint.connect(Address(Part.STORAGE))
+        self.direct_reads = DirectReads(core, meta.member_id, endpoint.incarnation, storage)
+        self.stream = StorageStream(
+            storage, core, lambda: retention.meta, lambda: self.courier, self._skip_to, wal.directory
+        )
+
+    # --- life ---
+
+    def start(self, parts: Parts, api_workers: int = 1, hasten: bool = True) -> None:
+        """Start to receive and to tick. With `hasten` a single voter elects itself at once.
+
+        Connects to the neighbours first, because they may still be connected to an earlier run of this process.
+        """
+        self.parts, self.network, self.courier = parts, parts.network, parts.courier
+        self._news = CommitNews(self.network, self._loop.call_later)
+        self._read_quorum = ReadQuorum(self.network, self._loop.call_later)
+        is_unsure = self.wal.last_index > 0 and self.core.conf_state.members() != {self.member_id}
+        self.intake = Intake(
+            self.core, self.wal, self.members, self.room, self.distrust, self.stream, parts, self._news, is_unsure
+        )
+        endpoint = self._endpoint
+        endpoint.when_opened(self._opened)
+        endpoint.accept(lambda address: bytes if address.part is Part.API else None)
+        endpoint.connect(Address(Part.WATCH))
+        for number in range(api_workers):
+            endpoint.connect(Address(Part.API, number))
+        self._check_level()
+        self._meet_newcomers([entry for entry in self.wal.recovered if entry.index > self.seen_index])
+        self._sure_at = system.clock.monotonic() + STORAGE_S_MAX
+        self.core.stand_back(is_unsure)
+        self._loop.add_reader(endpoint.fileno(), self.turn)
+        self._next_tick = self._loop.time() + self.times.tick_s
+        self._loop.call_at(self._next_tick, self._tick)
+        if hasten and self.core.conf_state.voters == (self.member_id,) and not self.core.conf_state.is_joint:
+            self.core.campaign()
+        self.schedule()
+
+    def stop(self) -> None:
+        """Stop processing turns."""
+        self._loop.remove_reader(self._endpoint.fileno())
+        if not self.failure.done():
+            self.failure.set_result(None)
+
+    def ask_storage(self, chunk: bytes) -> None:
+        """Send storage a chunk of requests of this process. The results go to `Parts.take_results`."""
+        self.stream.channel.send(Kind.LOCAL, chunk)
+
+    def schedule(self) -> None:
+        """Schedule a turn, because input arrived outside of the local sockets."""
+        if not self._turn_due:
+            self._turn_due = True
+            self._loop.call_soon(self.turn)
+
+    def enqueue(self, arrived: list[PeerMessage]) -> None:
+        """Queue messages of a peer for the next turn."""
+        self._peer_inbox += arrived
+        self.schedule()
+
+    @property
+    def incarnation(self) -> int:
+        """The incarnation of this process, as its neighbours know it."""
+        return self._endpoint.incarnation
+
+    @property
+    def has_empty_log(self) -> bool:
+        """True if this member founds the cluster and has no log entry yet."""
+        return not self.core.last_index and self.core.conf_state.is_voter(self.member_id)
+
+    def forgot(self, witness: int) -> None:
+        """End this process and mark the log as incomplete, because member `witness` knows that this member was started
+        before.
+        """
+        loss = f"it is empty, and member {witness:x} knows that this member was started before"
+        self._fail(loss_mark.leave_mark(self.wal.directory, loss))
+
+    def _fail(self, error: BaseException) -> None:
+        if not self.failure.done():
+            if isinstance(error, OSError):
+                error = LogFailed(f"failed to write the log in {self.wal.directory}: {error.strerror}")
+            self.failure.set_exception(error)
+
+    # --- the turn ---
+
+    def turn(self) -> None:
+        """Process all input, then fulfil the duties that result."""
+        self._turn_due = False
+        if self.failure.done():
+            return
+        try:
+            now = system.clock.monotonic()
+            self._receive(now)
+            self._work(now)
+        except Exception as error:  # `__main__` ends the process for any exception
+            self._fail(error)
+            return
+        if self._endpoint.has_more:
+            self.schedule()
+
+    def _receive(self, now: float) -> None:
+        """Receive the input of one turn."""
+        stream = self.stream
+        meetings = stream.meetings
+        batches = self._endpoint.receive(FRAMES_MAX)
+        is_late = stream.meetings != meetings  # storage restarted meanwhile: its messages are old
+        for channel, arrived in batches:
+            for kind, body in arrived:
+                if self.distrust.finding and kind in (Kind.PROPOSE, Kind.READ):
+                    self.proposals.refuse(channel, body, errors.CORRUPT)
+                elif kind == Kind.PROPOSE:
+                    add = self.proposals.add_of_storage if channel is stream.channel else self.proposals.add
+                    add(channel, body, now)
+                elif kind == Kind.READ:
+                    self.reads.add(channel, body, now)
+                elif kind == Kind.APPLIED:
+                    if not is_late:
+                        stream.note_applied(*APPLIED.unpack(body))
+                else:
+                    self._take_rare(channel, kind, body)
+        if self._peer_inbox:
+            inbox, self._peer_inbox = self._peer_inbox, []
+            take = self.intake.take
+            for message in inbox:
+                take(message)
+
+    def _work(self, now: float) -> None:
+        core = self.core
+        if self.room.has_room and not self.is_overloaded:
+            self.proposals.propose_open(core.term, now, self._is_sole_voter())
+        else:
+            self.proposals.refuse_open(errors.TOO_MANY_REQUESTS if self.room.has_room else errors.NO_SPACE)
+        self.reads.ask(core.read_index)
+        while (ready := core.ready()) is not None:
+            self._fulfil(ready)
+        stream = self.stream
+        self.reads.release(stream.handed_index, stream.channel, stream.is_open)
+        if stream.start_index is not None:
+            stream.resume()
+        self.roles.report()
+        flushed = self._endpoint.flush()  # first, because clients wait for storage
+        self.network.flush()
+        if not flushed and not self._flush_due:
+            self._flush_due = True
+            self._loop.call_later(FLUSH_RETRY_S, self._flush_again)
+
+    def _is_sole_voter(self) -> bool:
+        """Whether this member leads, and no other member can end its term."""
+        return len(self.core.conf_state.voters) == 1 and self.core.role is RaftRole.LEADER
+
+    def _propose_held(self) -> None:
+        if self.proposals.waiting and self.core.leader_id != NOBODY:
+            self.proposals.propose_held(self.core.term, system.clock.monotonic(), self._is_sole_voter())
+
+    def _flush_again(self) -> None:
+        """Repeat a turn after a socket was full. At most one such turn is scheduled at a time."""
+        self._flush_due = False
+        self.turn()
+
+    def _propose(self, payload: bytes, ref: int) -> Refusal | None:
+        if self.core.role is RaftRole.LEADER and not self.room.takes(len(payload) + ENTRY_BYTES):
+            return Refusal.TRANSFERRING  # the leadership is about to be transferred
+        return self.core.propose(payload, ref=ref)
+
+    def _take_rare(self, channel: Channel, kind: int, body: bytes) -> None:
+        match kind:
+            case Kind.WANTED:
+                self.proposals.renew(body, system.clock.monotonic())
+            case Kind.CLUSTER_CALL:
+                self.parts.take_call(channel, body)
+            case Kind.STATS_READ:
+                self.parts.stats(partial(channel.send, Kind.STATS, body))
+            case Kind.RESULTS:
+                self.parts.take_results(body)
+            case Kind.DIRECT:
+                self.direct_reads.acknowledge(body)
+            case Kind.IMAGE_TAKEN:
+                index, term = IMAGE.unpack_from(body)
+                self.courier.image_taken(index, term, body[IMAGE.size :].decode())
+            case _:
+                raise AssertionError(f"message {kind} is not for consensus")
+
+    def _fulfil(self, ready: Ready) -> None:
+        network = self.network
+        if ready.messages:
+            for message in ready.messages:
+                if type(message) is Heartbeat:
+                    self._read_quorum.send(message)
+                else:
+                    self._news.send(message)
+            if ready.must_sync:
+                network.flush()  # before the disk write, so that the followers write at the same time
+        if ready.hard_state is not None:
+            self._hard_state = ready.hard_state
+        if ready.must_sync:
+            if ready.snapshot is not None:
+                self._replace_log(ready)
+            self.wal.append(ready.entries, self._hard_state)
+            self.room.written()
+            self.core.on_persisted(ready.number)
+            if ready.conf_state is not None:
+                self._meet_newcomers(ready.entries)
+        if committed := ready.committed:
+            if committed[-1].kind == _BATCH:
+                self.wanted_index = committed[-1].index
+            if committed[-1].index > self.seen_index:
+                for entry in committed:
+                    if entry.kind > EntryKind.NOOP and entry.index > self.seen_index:
+                        self._apply(entry)
+                self.seen_index = committed[-1].index
+            self.stream.hand(committed)
+            self.proposals.settle(committed)
+            self._propose_held()
+        if ready.read_states:
+            self._read_quorum.confirmed(self.core.confirmed_read_seq, self.core.progress())
+        for ctx, index in ready.read_states:
+            self.reads.confirm(ctx, index)
+        for ctx, _why in ready.refused_reads:
+            self.reads.ask_again(ctx)
+        for ref, why in ready.refused_proposals:
+            self.proposals.refused(ref, why)
+        for number in ready.snapshot_peers:
+            self.courier.send(number)
+        if ready.soft_state is not None and ready.soft_state.leader_id != NOBODY:
+            self._propose_held()
+            self.reads.ask(self.core.read_index)
+
+    # --- neighbours ---
+
+    def _opened(self, channel: Channel, hello: bytes) -> None:
+        """A neighbour connected, for the first time or again."""
+        self.roles.send_to(channel)
+        if channel is self.stream.channel:
+            self.stream.met(hello)
+            self.intake.is_unsure = False
+            if self.distrust.finding:
+                self.stream.isolate()
+        self.schedule()
+
+    def _skip_to(self, index: int) -> None:
+        """Apply the membership changes among committed entries that storage has already."""
+        while self.seen_index < index:
+            entries = self.wal.entries(self.seen_index + 1, index + 1, 1 << 20)
+            for entry in entries:
+                if entry.kind > EntryKind.NOOP:
+                    self._apply(entry)
+            self.seen_index = entries[-1].index
+
+    # --- snapshots that arrive ---
+
+    def install_snapshot(self, message: InstallSnapshot, membership: Membership) -> None:
+        """Replace the log by a snapshot that is complete and durable in its file, unless the log has all of it."""
+        if not self.intake.step(message):
+            return
+        self._arriving = membership
+        snapshot = message.snapshot
+        if self.stream.lacks_image and not self.core.is_restoring and snapshot.index >= self.core.first_index - 1:
+            path = self.courier.install_path(snapshot.index)
+            if path is not None and snapshot.index <= self.core.commit_index:
+                self.stream.install(snapshot.index, snapshot.term, path)
+        self.schedule()
+
+    def _replace_log(self, ready: Ready) -> None:
+        snapshot = ready.snapshot
+        assert snapshot is not None
+        membership = replace(self._arriving, index=snapshot.index)
+        self._retention.restart_at(snapshot, membership)
+        self.wal.reset(snapshot.index, snapshot.term, self._hard_state)
+        self.members.begin_anew(membership)
+        self.seen_index = snapshot.index
+        self._changed()
+        path = self.courier.install_path(snapshot.index)
+        assert path is not None, "a snapshot is durable before it is stepped"
+        self.stream.install(snapshot.index, snapshot.term, path)
+
+    # --- membership ---
+
+    def _apply(self, entry: Entry) -> None:
+        """Apply a committed entry that changes the membership."""
+        self.members.apply(entry)
+        self._changed()
+
+    @property
+    def membership(self) -> Membership:
+        """The membership as of the newest applied entry."""
+        return self.members.current
+
+    def membership_at(self, index: int) -> Membership | None:
+        """The membership at `index`. None if that is too many changes ago or not known to be committed."""
+        if index > self.seen_index:
+            return None  # a storage that ran on during a restart of this process can be there already
+        return self.members.at(index)
+
+    def _check_level(self) -> None:
+        """Stop before the first entry that may use features unknown to this version."""
+        if self.membership.level.number > self.known_level:
+            raise OperatorError(self.membership.level.demand)
+
+    def _changed(self) -> None:
+        self._check_level()
+        self._reach_members()
+        self.parts.membership_changed()
+        if self.member_id in self.membership.removed:
+            self.parts.removed()
+
+    def _leader_changed(self, leader_id: int) -> None:
+        self.network.has_leader = leader_id != NOBODY
+        if leader_id != NOBODY:
+            self._loop.call_soon(self.parts.leader_changed)
+
+    def member(self, number: int) -> Member | None:
+        """A member of the configuration in force, committed or not."""
+        return self.members.member(number)
+
+    def _meet_newcomers(self, entries: Sequence[Entry]) -> None:
+        self.members.expect(entries)
+        self._reach_members()
+
+    def _reach_members(self) -> None:
+        self.network.update(self.members.to_reach(self.core.conf_state.members()))
+
+    # --- time ---
+
+    def _tick(self) -> None:
+        if self.failure.done():
+            return
+        now = self._loop.time()
+        if now > self._next_tick + self.times.tick_s:
+            self.slow_ticks += 1  # one tick a pause, after all input that arrived meanwhile
+            self.paused_s += now - self._next_tick
+        self._next_tick = max(self._next_tick + self.times.tick_s, now)
+        self._loop.call_at(self._next_tick, self._tick)
+        self.turn()
+        if self.failure.done():
+            return
+        try:
+            now = system.clock.monotonic()
+            self._pass_time(now)
+            self._work(now)
+        except Exception as error:  # as in `turn`
+            self._fail(error)
+
+    def _judge_candidacy(self, now: float) -> None:
+        """Do not campaign before storage has confirmed the log, or without disk space for a leader's first entry."""
+        is_unsure = self.intake.is_unsure = self.intake.is_unsure and now < self._sure_at
+        self.core.stand_back(is_unsure or not self.room.takes_leader)
+
+    def _pass_time(self, now: float) -> None:
+        self._read_quorum.tick()
+        self.core.tick()
+        self.room.refresh(now)
+        self._judge_candidacy(now)
+        self.wal.settle(self._hard_state)
+        self.proposals.expire(now)
+        self.reads.expire(now)
+        self._propose_held()
+        stream = self.stream
+        self._retention.trim_cache(stream.applied_index)
+        stream.recall_commit()
+        self.is_overloaded = self._retention.lags(stream.applied_index)
+        if stream.is_open:
+            durable = min(stream.durable_index, stream.applied_index)
+            if durable >= self.membership.level.index:  # until then only the log stops version 0.1.0
+                self._retention.drop_segments(now, durable, self.membership, self.seen_index)
+        self.direct_reads.tick(stream.is_open)
+        if stream.awaits_cluster_index and now >= self._next_question:
+            self._next_question = now + QUESTION_S
+            self.reads.when_known(stream.learn)
+        self.courier.tick(now)
+        self.parts.tick(now)
+
+    _arriving: Membership
+
+
+class LogFailed(Exception):
+    """Writing the log failed. The process must end, and the next one recovers from what the disk holds."""

@@ -1,0 +1,240 @@
+"""The stream to storage: committed entries in order, starting at the position of its database, or an image first.
+
+Storage reports its position whenever it connects. After a restart of this process, storage may be ahead of the known
+commit index. The stream then starts when the commit index has reached that position. Storage never receives two
+different entries for the same index.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+from quorate.consensus.log import loss_mark
+from quorate.consensus.loop import histories
+from quorate.consensus.loop.histories import Applied, Verdict
+from quorate.consensus.loop.interfaces import SnapshotCourier
+from quorate.consensus.members.membership import Meta
+from quorate.consensus.raft.core import RaftCore
+from quorate.consensus.raft.messages import Entry, EntryKind, Role
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings.advice import RESTORE_BACKUP, RESTORE_DATABASE
+from quorate.wire import messages
+from quorate.wire.lineage import Lineage
+from quorate.wire.messages import ENTRY, IMAGE, START, STORAGE_HELLO, STORAGE_LINEAGE, STORAGE_PID, STORAGE_PLACE, Kind
+from quorate.wire.sockets import Channel
+
+_KIND_OF: Final = {int(kind): int(messages.EntryKind[kind.name]) for kind in EntryKind}  # by kind in the log
+
+
+class StorageStream:
+    """The state of this member's storage. `meta`, `courier` and `skip_to` are called when needed."""
+
+    def __init__(
+        self,
+        channel: Channel,
+        core: RaftCore,
+        meta: Callable[[], Meta],
+        courier: Callable[[], SnapshotCourier],
+        skip_to: Callable[[int], None],
+        directory: Path,
+    ) -> None:
+        """`skip_to` applies the membership changes up to an index that storage has already applied.
+
+        `directory` contains the log.
+        """
+        self.channel = channel
+        self.meetings = 0  # number of connections with storage so far
+        self.is_open = False  # storage receives entries
+        self.lacks_image = False  # the log does not reach back to storage's position
+        self.is_anew = False  # storage replaced a damaged database by an empty one; its recovery clears this flag
+        self.is_installing = False  # storage received an image and has not connected with it yet
+        self.start_index: int | None = None  # position of storage, until the log is committed that far
+        self.handed_index = 0  # newest entry sent to storage
+        self.applied_index = 0
+        self.reports = 0  # of storage's position so far
+        self.pid = 0  # of storage; 0 if it is of a version that does not report it
+        self.durable_index = 0  # storage never needs entries up to here again
+        self.cluster_index: int | None = None  # confirmed by a quorum after storage connected; None until then
+        self.is_new_log = False  # the log began empty beside an older database: a member that joins or recovers
+        self.is_founded = False  # this process founded the cluster, so no other member can replace an older database
+        self.version_at: Callable[[int], str] = lambda _index: ""  # the cluster version after a log index
+        self._lineage: Lineage | None = None  # of the database; None if storage is of a version that reports none
+        self._is_own = False  # the lineage was compared with the log, and fits
+        self._applied = Applied(0, 0)  # last entry of the database, as storage reported it when it connected
+        self._directory = directory
+        self._core = core
+        self._meta = meta
+        self._courier = courier
+        self._skip_to = skip_to
+
+    @property
+    def incarnation(self) -> int:
+        """The incarnation of the connected storage process."""
+        return self.channel.peer_incarnation
+
+    def has(self, index: int) -> bool:
+        """True if storage is connected and has applied the log up to `index`."""
+        return self.is_open and self.applied_index >= index
+
+    def hand(self, committed: Sequence[Entry]) -> None:
+        """Send committed entries to storage. If it is not connected, they are replayed later."""
+        if not self.is_open:
+            return
+        send = self.channel.send
+        for index, term, kind, payload in committed:
+            send(Kind.ENTRY, ENTRY.pack(index, term, _KIND_OF[kind]), payload)
+        self.handed_index = committed[-1].index
+        if committed[0].index <= self.applied_index:  # storage ran on during our restart and skips these
+            self._core.on_applied(min(self.applied_index, self.handed_index))
+
+    def note_applied(self, applied_index: int, durable_index: int) -> None:
+        """Record storage's position."""
+        if self.is_open:
+            self.reports += 1
+            self.applied_index = applied_index
+            self.durable_index = durable_index
+            # A storage that kept running may have applied more than is known to be committed here.
+            self._core.on_applied(min(applied_index, self.handed_index))
+
+    def met(self, hello: bytes) -> None:
+        """Storage connected, for the first time or again."""
+        self.meetings += 1
+        self.durable_index, is_anew = STORAGE_HELLO.unpack_from(hello)
+        says_place = len(hello) >= STORAGE_HELLO.size + STORAGE_PLACE.size
+        self._applied = Applied(*STORAGE_PLACE.unpack_from(hello, STORAGE_HELLO.size)) if says_place else Applied(0, 0)
+        further = hello[STORAGE_HELLO.size + STORAGE_PLACE.size :]
+        self._lineage = Lineage.unpack(further) if further else None
+        self.pid = int.from_bytes(further[STORAGE_LINEAGE.size :][: STORAGE_PID.size], "little")
+        self._is_own = False
+        self.cluster_index = None
+        self.is_anew = self.is_anew or bool(is_anew)
+        self.is_open = self.lacks_image = self.is_installing = False
+        self.start_index = self.durable_index
+        self.resume()
+
+    def resume(self) -> None:
+        """Continue at storage's position, as soon as the log is known to be committed that far.
+
+        A database with a different history is set aside. Raises DamagedLog, and marks the log durably, if the log lost
+        entries that storage has applied. Raises OperatorError if only the operator can decide which of the two is
+        right.
+        """
+        start, core = self.start_index, self._core
+        if self.lacks_image or start is None or not self._continues_log():
+            return
+        if start > core.commit_index:
+            if core.role is Role.LEADER and start > core.last_index:
+                raise self._replaced_log(start)
+            return  # storage's entries were committed; this member only has to learn the commit index again
+        self.start_index = None
+        if start < core.first_index - 1:
+            self._reinstall(start)
+            return
+        self._skip_to(start)
+        core.replay_from(start)
+        self.handed_index = self.applied_index = start
+        self.is_open = True
+        self._courier().installed(start)
+        meta = self._meta()
+        version = b"" if self._lineage is None else self.version_at(start).encode()
+        self.channel.send(
+            Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, start + 1, core.commit_index), version
+        )
+
+    def recall_commit(self) -> None:
+        """Tell the core the last entry that the database had when storage connected, unless it is another cluster's."""
+        if self._core.term_at(self._applied.index) == self._applied.term and not self._contradiction():
+            self._core.recall_commit(*self._applied)
+
+    @property
+    def awaits_cluster_index(self) -> bool:
+        """True if the database is ahead of the log, and only a quorum can confirm that it has the same history."""
+        return self.start_index is not None and self.cluster_index is None and self._applied.index > 0
+
+    def learn(self, cluster_index: int) -> None:
+        """A quorum confirmed `cluster_index` as committed after storage connected."""
+        self.cluster_index = cluster_index
+
+    def _continues_log(self) -> bool:
+        """True if storage can continue at its position. False if that is unknown yet, or if it must start again."""
+        core, applied = self._core, self._applied
+        match histories.judge(core, applied, self.is_new_log, self.cluster_index):
+            case Verdict.SAME:
+                if found := self._contradiction():
+                    self._disown(found)
+                return not found
+            case Verdict.AHEAD:
+                return False
+            case Verdict.OTHER:
+                self._disown(f"its last entry, {applied.index} of term {applied.term}, is not in the log")
+                return False
+            case Verdict.LOST:
+                if self.is_founded or core.conf_state.members() <= {core.id}:
+                    raise self._replaced_log(applied.index)
+                loss = f"storage has applied entry {applied.index} of term {applied.term}, and the log ends at "
+                raise loss_mark.leave_mark(self._directory, f"{loss}{core.last_index}")
+
+    def _contradiction(self) -> str:
+        if self._is_own or self._lineage is None:
+            return ""
+        found = histories.contradiction(self._core, self._meta().membership.cluster_id, self._lineage)
+        self._is_own = not found
+        return found
+
+    def _disown(self, found: str) -> None:
+        core = self._core
+        if core.first_index > 1 and core.conf_state.members() <= {core.id}:
+            raise OperatorError(
+                f"the database and the log are of different histories ({found}), and the log does not reach back to "
+                f"its beginning: put back the files of one backup, or {RESTORE_BACKUP}"
+            )
+        self.start_index = None
+        self.channel.send(Kind.DISOWN, f"the database is of another history than the log: {found}".encode())
+
+    def _replaced_log(self, index: int) -> OperatorError:
+        return OperatorError(
+            f"the database is at log index {index} and the log ends at {self._core.last_index}: "
+            "the log was replaced or lost; put it back (--wal-dir); if a majority of the members is intact, start this "
+            "one on an empty data directory with --initial-cluster-state existing; otherwise keep member/snap/db: "
+            f"{RESTORE_DATABASE}"
+        )
+
+    def isolate(self) -> None:
+        """Stop sending entries. Storage still answers requests about this member alone, such as its status."""
+        self.is_open, self.start_index = False, None
+        meta = self._meta()
+        self.channel.send(Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, self.durable_index + 1, 0))
+
+    def install(self, index: int, term: int, path: str) -> None:
+        """Give storage the file of a snapshot. Storage reports it when it connects again.
+
+        If storage is already ahead of the snapshot and only waits for the commit index, it keeps its database. Clients
+        must not see the state go back.
+        """
+        if self.start_index is not None and self.start_index >= index:
+            return
+        self.is_open = self.lacks_image = False
+        self.start_index = None
+        self.is_installing = True
+        self.channel.send(Kind.IMAGE_INSTALL, IMAGE.pack(index, term), path.encode())
+
+    def take_image(self) -> bool:
+        """Request an image from storage; False if storage is not connected."""
+        if self.is_open:
+            self.channel.send(Kind.IMAGE_TAKE)
+        return self.is_open
+
+    def _reinstall(self, start: int) -> None:
+        """Handle a log that no longer reaches back to storage's position.
+
+        Install the local snapshot. If that does not help, request an image from another member.
+        """
+        meta = self._meta()
+        path = self._courier().install_path(meta.snapshot_index)
+        if path is None or start >= meta.snapshot_index:
+            self.lacks_image = True
+            self.start_index = start
+        else:
+            self.install(meta.snapshot_index, meta.snapshot_term, path)

@@ -1,0 +1,1 @@
+"""The connections with the other members: frames, handshakes and streams."""

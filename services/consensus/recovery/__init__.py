@@ -1,0 +1,1 @@
+"""The recovery of a member that lost its log or its database."""

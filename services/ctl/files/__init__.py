@@ -1,0 +1,1 @@
+"""The commands of `quorateutl` for backups, data directories and certificates."""

@@ -1,0 +1,122 @@
+"""`quorateutl snapshot restore`: create the data directory of one member of a new cluster from a backup.
+
+The data is written to a temporary directory beside the target, which is renamed as the last step. So an interrupted
+restore leaves nothing from which a node would start.
+"""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import click
+
+from quorate.consensus.log.segments import write_durably
+from quorate.consensus.members.membership import Meta
+from quorate.consensus.start import restored_log as log
+from quorate.ctl.files import etcd_file
+from quorate.node.disk.directories import sync_directory
+from quorate.node.settings.config import Config
+from quorate.storage.backup import restoration as database
+from quorate.storage.db import schema
+
+DRAFT: Final = "restoring"
+LOG_BEGUN: Final = "restoring-wal-dir"  # marks a data directory whose log, in another directory, is incomplete
+OF_VOLUMES: Final = ("lost+found", ".snapshot", ".zfs")  # may exist at the top of a file system
+DIRECTORY_MODE: Final = 0o700
+
+
+@dataclass(frozen=True, slots=True)
+class Wishes:
+    """The options of a restore besides the target and the member."""
+
+    skip_hash_check: bool = False
+    bump_revision: int = 0
+    mark_compacted: bool = False
+
+
+def restore(backup: Path, config: Config, wishes: Wishes) -> Meta:
+    """Create the data directory that `config` names. Returns the initial membership. ClickException, OperatorError,
+    DamagedDatabase or BboltError if that fails.
+    """
+    directory = Path(config.data_dir)
+    if directory.exists() and not _is_free(directory):
+        raise click.ClickException(f'data-dir "{directory}" not empty or could not be read')
+    begun = directory / LOG_BEGUN
+    if config.wal_dir and config.wal_path.exists() and not _is_begun(begun, config.wal_path):
+        raise click.ClickException(f'wal-dir "{config.wal_path}" exists')
+    meta = log.beginning(config)
+    found = database.digests(backup)
+    if not wishes.skip_hash_check:
+        check_digest(found)
+    draft = directory / DRAFT
+    shutil.rmtree(draft, ignore_errors=True)
+    directory.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
+    try:
+        target = draft / config.database_path.relative_to(config.member_path)
+        _write_database(backup, found.content_bytes, target)
+        database.renew(
+            target,
+            meta.snapshot_index,
+            log.FIRST_TERM,
+            wishes.bump_revision,
+            wishes.mark_compacted,
+            meta.membership.cluster_id,
+        )
+        if config.wal_dir:
+            _begin(begun, config.wal_path)
+        log.write_log(config.wal_path if config.wal_dir else draft / "wal", meta)
+        for made in (draft, config.wal_path.parent) if config.wal_dir else (draft,):
+            sync_directory(made)
+        draft.rename(config.member_path)
+    except BaseException:
+        shutil.rmtree(draft, ignore_errors=True)
+        raise
+    sync_directory(directory)
+    begun.unlink(missing_ok=True)
+    sync_directory(directory.parent)
+    return meta
+
+
+def check_digest(found: database.Digests) -> None:
+    """ClickException unless the file ends with the SHA-256 of its other bytes."""
+    if not found.stated:
+        raise click.ClickException("snapshot missing hash but --skip-hash-check=false")
+    if found.stated != found.actual:
+        stated, actual = (_as_go(digest) for digest in (found.stated, found.actual))
+        raise click.ClickException(f"expected sha256 {stated}, got {actual}")
+
+
+def _as_go(digest: bytes) -> str:
+    return "[" + " ".join(map(str, digest)) + "]"
+
+
+def _is_free(directory: Path) -> bool:
+    try:
+        return {path.name for path in directory.iterdir()} <= {DRAFT, LOG_BEGUN, f"{LOG_BEGUN}.tmp", *OF_VOLUMES}
+    except OSError:
+        return False
+
+
+def _is_begun(note: Path, log_directory: Path) -> bool:
+    """Whether an interrupted restore created this directory."""
+    return note.exists() and note.read_text() == str(log_directory.absolute())
+
+
+def _begin(note: Path, log_directory: Path) -> None:
+    if _is_begun(note, log_directory):
+        shutil.rmtree(log_directory, ignore_errors=True)
+    write_durably(note, str(log_directory.absolute()).encode())
+
+
+def _write_database(backup: Path, content_bytes: int, target: Path) -> None:
+    target.parent.mkdir(mode=DIRECTORY_MODE, parents=True)
+    if etcd_file.is_etcd_file(backup):
+        etcd_file.convert(backup, target)
+    else:
+        if schema.has_wal(backup):
+            database.contents(backup)  # the two files may have been copied at different moments
+        database.copy(backup, content_bytes, target)
+        database.contents(target)

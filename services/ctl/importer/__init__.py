@@ -1,0 +1,1 @@
+"""`quorateutl import`: the copy of a running etcd."""

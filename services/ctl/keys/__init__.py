@@ -1,0 +1,1 @@
+"""The commands of `quoratectl` for keys, leases and locks."""

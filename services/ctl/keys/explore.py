@@ -1,0 +1,266 @@
+"""`tree`, `find`, `history`, `diff`, `undo`, `usage` and `top`: the console's views in a shell."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+from quorate.ctl import go_text
+from quorate.ctl.commands import command
+from quorate.ctl.failures import bad_arguments
+from quorate.ctl.flags import Switch, number, text
+from quorate.ctl.output.printers import line
+from quorate.ctl.output.table import box
+from quorate.ctl.rest_calls import Answer, Rest, bytes_of, field, path_of
+from quorate.ctl.settings import Settings
+
+PAGE: Final = 1000
+HEAVY_S: Final = 60.0  # computing sums over a large store takes time
+UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB")
+SIGNS: Final = {"added": "+", "changed": "~", "deleted": "-"}
+
+
+def show(settings: Settings, answer: Answer, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Print an answer in the selected format; `rows` are its form for people."""
+    match settings.write_out:
+        case "json":
+            line(json.dumps(answer, separators=(",", ":")))
+        case "table":
+            box(header, rows)
+        case "fields":
+            for row in rows:
+                for name, cell in zip(header, row, strict=True):
+                    line(f'"{name}" : {go_text.quote(cell.encode(errors="surrogateescape"))}')
+        case "simple":
+            widths = [max((len(row[column]) for row in rows), default=0) for column in range(len(header))]
+            for row in rows:
+                line("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+        case _:
+            raise AssertionError("Rest rejects other formats")
+
+
+def cell(key: bytes) -> str:
+    """Format a key or value on one line, quoted if it is not plain text."""
+    shown = key.decode(errors="surrogateescape")
+    return shown if shown.isprintable() else go_text.quote(key)
+
+
+def size(count: int) -> str:
+    """Format bytes for people."""
+    amount = float(count)
+    for unit in UNITS:
+        if amount < 1024 or unit == UNITS[-1]:
+            return f"{amount:.0f} {unit}" if unit == "B" else f"{amount:.1f} {unit}"
+        amount /= 1024
+    raise AssertionError("the last unit takes everything")
+
+
+@command(
+    "[prefix]",
+    Switch("--deleted", help="also keys that were deleted and can be restored"),
+    text("--delimiter", default="/", help="what ends a folder's name"),
+)
+def tree(settings: Settings, words: tuple[str, ...], deleted: bool, delimiter: str) -> None:
+    """List folders and keys below a prefix, with the exact number of keys in each.
+
+    \b
+    quoratectl tree /registry/
+    quoratectl tree --deleted /app/
+    """
+    prefix = os.fsencode(_at_most_one(words))
+    rest = Rest(settings)
+    answer = rest.get("/tree", prefix=prefix, delimiter=delimiter, deleted=deleted, limit=PAGE)
+    while cursor := answer.pop("next", None):
+        page = rest.get("/tree", prefix=prefix, delimiter=delimiter, deleted=deleted, limit=PAGE, cursor=cursor)
+        answer["children"] += page["children"]
+        answer["next"] = page.get("next")
+    rows = []
+    for child in answer["children"]:
+        gone = [f"{child.get('deleted', 0)} deleted"] if deleted else []
+        rows.append([str(child["keys"]), *gone, cell(bytes_of(child, "path"))])
+    show(settings, answer, ["keys", *(["deleted"] if deleted else []), "path"], rows)
+
+
+@command(
+    "<word> [word...]",
+    text("--below", help="only keys that begin so"),
+    Switch("--values", help="look for the words in values instead of names"),
+    number("--limit", default=100, help="most hits"),
+)
+def find(settings: Settings, words: tuple[str, ...], below: str, values: bool, limit: int) -> None:
+    """Find keys whose names hold all words.
+
+    \b
+    quoratectl find nginx prod
+    quoratectl find --values 10.0.0.7
+    """
+    if not words:
+        raise bad_arguments("find command needs a word to look for")
+    where = "values" if values else "keys"
+    rest = Rest(settings, HEAVY_S)
+    found: Answer = {"hits": [], "searched": 0}
+    cursor: str | None = ""
+    while cursor is not None and len(found["hits"]) < limit:
+        page = rest.get(
+            "/search",
+            q=os.fsencode(" ".join(words)),
+            prefix=os.fsencode(below),
+            in_=where,
+            limit=min(limit - len(found["hits"]), PAGE),
+            time=1,
+            cursor=cursor,
+        )
+        cursor = page.get("next")
+        searched = found["searched"] + page.get("searched", 0)
+        found = {**page, "hits": found["hits"] + page["hits"], "searched": searched}
+    show(settings, found, ["key"], [[cell(bytes_of(hit))] for hit in found["hits"]])
+
+
+@command("<key>", Switch("--values", help="with the values"), number("--limit", default=100, help="most versions"))
+def history(settings: Settings, words: tuple[str, ...], values: bool, limit: int) -> None:
+    """List the versions of a key, newest first, deletions too. With --record-changes on the server: by whom and when.
+
+    \b
+    quoratectl history /app/config --values
+    """
+    if len(words) != 1:
+        raise bad_arguments("history command needs a key")
+    answer = Rest(settings).get(f"/history/{path_of(os.fsencode(words[0]))}", values=values, limit=limit)
+    is_recorded = any("time" in version for version in answer["versions"])
+    rows = []
+    for version in answer["versions"]:
+        what = "deleted" if version["deleted"] else "created" if version["version"] == 1 else "changed"
+        row = [str(version["revision"]), what, "" if version["deleted"] else size(version["size"])]
+        if is_recorded:
+            row += [_local(version.get("time", "")), version.get("user", ""), version.get("cause", "")]
+        rows.append([*row, cell(bytes_of(version, "value"))] if values else row)
+    moment = ["time", "user", "cause"] if is_recorded else []
+    show(settings, answer, ["revision", "change", "size", *moment, *(["value"] if values else [])], rows)
+
+
+@command(
+    "<revision> [revision]",
+    text("--below", help="only keys that begin so"),
+    Switch("--values", help="with the values before and after"),
+)
+def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -> None:
+    """Compare the keys at two revisions; without the second, with now.
+
+    \b
+    quoratectl diff 800 --below /app/
+    quoratectl diff 800 812 --values
+    """
+    if not 1 <= len(words) <= 2:
+        raise bad_arguments("diff command needs one or two revisions")
+    since, until = _revision(words[0]), _revision(words[1]) if len(words) > 1 else 0
+    rest = Rest(settings, HEAVY_S)
+    found: Answer = {"differences": []}
+    cursor: str | None = ""
+    while cursor is not None:
+        page = rest.get(
+            "/diff", since=since, until=until, prefix=os.fsencode(below), values=values, limit=PAGE, cursor=cursor
+        )
+        cursor, until = page.pop("next", None), page["until"]
+        found = {**page, "differences": found["differences"] + page["differences"]}
+    show(settings, found, *_differences(found["differences"], values))
+
+
+@command(
+    "<revision> | <key> | --to <revision> <key>",
+    number("--to", help="put a key back to what it was at this revision"),
+    Switch("--prefix", help="with --to: everything that begins with the key"),
+    Switch("--dry-run", help="change nothing, show what would be put back"),
+)
+def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_run: bool) -> None:
+    """Undo a revision or the last change of a key, or restore a key or prefix.
+
+    Without --to, a number is a revision, and the command is refused if its keys were changed since.
+
+    \b
+    quoratectl undo 812
+    quoratectl undo /app/config
+    quoratectl undo --to 800 --prefix /app/ --dry-run
+    """
+    wanted: Answer = {"dry_run": dry_run}
+    if len(words) != 1:
+        raise bad_arguments("undo command needs a revision or a key")
+    if to:
+        wanted |= {"to": to, **field("prefix" if prefix else "key", os.fsencode(words[0]))}
+    elif prefix:
+        raise bad_arguments("undo --prefix needs --to with the revision to go back to")
+    elif words[0].isdigit():
+        wanted["revision"] = _revision(words[0])
+    else:
+        key = os.fsencode(words[0])
+        (last,) = Rest(settings).get(f"/history/{path_of(key)}", limit=1)["versions"]
+        wanted |= {"revision": last["revision"], **field("key", key)}
+    answer = Rest(settings, HEAVY_S).ask("POST", "/undo", wanted)
+    if dry_run:
+        show(settings, answer, *_differences(answer["differences"], with_values=True))
+    else:
+        rows = [[str(answer["restored"]), str(len(answer["left_out"])), str(answer["revision"])]]
+        show(settings, answer, ["restored", "left out", "revision"], rows)
+
+
+@command("[prefix]", text("--delimiter", default="/", help="what ends a folder's name"))
+def usage(settings: Settings, words: tuple[str, ...], delimiter: str) -> None:
+    """Sum up what fills the store by folder: bytes now, and of the history that a compaction frees.
+
+    \b
+    quoratectl usage /registry/ -w table
+    """
+    prefix = os.fsencode(_at_most_one(words))
+    answer = Rest(settings, HEAVY_S).get("/usage", prefix=prefix, delimiter=delimiter)
+    rows = [
+        [size(each["bytes"]), size(each["history_bytes"]), str(each["keys"]), cell(bytes_of(each, "path"))]
+        for each in answer["children"]
+    ]
+    show(settings, answer, ["now", "history", "keys", "path"], rows)
+
+
+@command(
+    "[prefix]",
+    number("--last", default=10_000, help="newest changes to look at"),
+    number("--limit", default=20, help="most keys"),
+)
+def top(settings: Settings, words: tuple[str, ...], last: int, limit: int) -> None:
+    """List the keys that are written most.
+
+    \b
+    quoratectl top --last 1000
+    """
+    prefix = os.fsencode(_at_most_one(words))
+    answer = Rest(settings, HEAVY_S).get("/hot", prefix=prefix, last=last, limit=limit)
+    rows = [[str(each["changes"]), size(each["bytes"]), cell(bytes_of(each))] for each in answer["keys"]]
+    show(settings, answer, ["changes", "size", "key"], rows)
+
+
+def _differences(differences: Sequence[Answer], with_values: bool) -> tuple[list[str], list[list[str]]]:
+    """Header and rows of the table of differences."""
+    rows = []
+    for each in differences:
+        row = [SIGNS[each["change"]], cell(bytes_of(each))]
+        sides = [cell(bytes_of(each[side], "value")) if side in each else "" for side in ("before", "after")]
+        rows.append([*row, *sides] if with_values else row)
+    return ["change", "key", *(["before", "after"] if with_values else [])], rows
+
+
+def _local(time: str) -> str:
+    """A time of an answer, by the clock of this machine."""
+    return datetime.fromisoformat(time).astimezone().strftime("%Y-%m-%d %H:%M:%S") if time else ""
+
+
+def _at_most_one(words: tuple[str, ...]) -> str:
+    if len(words) > 1:
+        raise bad_arguments("too many arguments, only accept one prefix")
+    return words[0] if words else ""
+
+
+def _revision(word: str) -> int:
+    try:
+        return int(go_text.parse_int(word))
+    except ValueError as error:
+        raise bad_arguments(f"bad revision ({error})") from None

@@ -1,0 +1,1 @@
+"""The data directory: durable names, free space, and damaged files."""

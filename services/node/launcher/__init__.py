@@ -1,0 +1,1 @@
+"""The parts of `launch` and `supervise`: checks before the start, locks, output and the watchdog."""

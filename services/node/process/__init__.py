@@ -1,0 +1,1 @@
+"""What every process of a node does at its start, while it runs, and at its end."""

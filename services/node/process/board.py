@@ -1,0 +1,105 @@
+"""One page of memory that the processes of a node share: which of them run, which hang, and whether the member joined.
+
+Supervisor creates the page and the services inherit its descriptor. So it lives exactly as long as the node, survives
+the restart of a service, and needs neither a disk nor a socket. Each fact is one byte or one aligned word, which needs
+no lock.
+
+A service calls `beat` from its main loop at least once a second. `launcher/watchdog.py` judges those that do not. In a
+process without a board, such as a test or a service under the supervisor of an older release, the functions here do
+nothing.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+from contextlib import suppress
+from typing import Final
+
+from quorate.node.places import BOARD_VARIABLE
+
+NAME: Final = "quorate-board"
+HANGS: Final = "does not respond"  # the end of a complaint
+BYTES: Final = 4096
+API_WORKERS_MAX: Final = 64
+# The programs of supervisord.conf. The position of a name is its slot.
+PROGRAMS: Final = ("consensus", "storage", "watch", "api", *(f"api-{number}" for number in range(1, API_WORKERS_MAX)))
+
+_SILENT, _BEATING, _HUNG = 0, 1, 2  # the byte at the offset of a slot; the service writes only _BEATING
+_JOINED_AT: Final = 255
+_PIDS_AT: Final = 256  # a word for each slot: the process that beats in it
+
+
+class Board:
+    """The shared page."""
+
+    def __init__(self, descriptor: int | None = None) -> None:
+        """Map the page of `descriptor`. Without one, the page is private to this process."""
+        self.page = mmap.mmap(-1 if descriptor is None else descriptor, BYTES)
+        self.pids = memoryview(self.page)[_PIDS_AT:].cast("i")
+
+    def take_beat(self, slot: int) -> bool:
+        """Whether the service has beaten since the last call."""
+        if self.page[slot] != _BEATING:
+            return False
+        self.page[slot] = _SILENT
+        return True
+
+    def mark(self, slot: int, *, is_hung: bool) -> None:
+        """Show the other services whether this one hangs. Its next beat clears the mark."""
+        if self.page[slot] != _BEATING:
+            self.page[slot] = _HUNG if is_hung else _SILENT
+
+
+def create() -> int | None:
+    """Create the page and name it in the environment. Returns its descriptor, or None if the system refuses."""
+    os.environ.pop(BOARD_VARIABLE, None)
+    with suppress(OSError, AttributeError):
+        descriptor = os.memfd_create(NAME)  # closed by `exec`, so that a reloaded node has not joined
+        os.ftruncate(descriptor, BYTES)
+        os.environ[BOARD_VARIABLE] = str(descriptor)
+        return descriptor
+    return None
+
+
+_board = Board()
+_slot = 0
+
+
+def attach(service: str, worker: int) -> None:
+    """Use the node's page in this process, as the given service."""
+    global _board, _slot
+    program = f"{service}-{worker}" if worker else service
+    descriptor = os.environ.get(BOARD_VARIABLE, "")
+    with suppress(OSError):  # a wrapper in another supervisord.conf may have closed the descriptor
+        if program in PROGRAMS and descriptor and NAME in os.readlink(f"/proc/self/fd/{descriptor}"):  # noqa: PTH115 - no path
+            _board, _slot = Board(int(descriptor)), PROGRAMS.index(program)
+            _board.pids[_slot] = os.getpid()
+            os.close(int(descriptor))
+
+
+def beat() -> None:
+    """Show that the main loop of this process runs. Cheap enough for each turn."""
+    _board.page[_slot] = _BEATING
+
+
+def hung() -> tuple[str, ...]:
+    """The programs of this node that hang."""
+    states = _board.page[: len(PROGRAMS)]
+    if _HUNG not in states:
+        return ()
+    return tuple(program for slot, program in enumerate(PROGRAMS) if states[slot] == _HUNG and slot != _slot)
+
+
+def complaint(program: str) -> str:
+    """The sentence about a hanging program, for the status and the probes."""
+    return f"quorate: the {program} process {HANGS}"
+
+
+def has_joined() -> bool:
+    """Whether the member has joined its cluster since the node started."""
+    return bool(_board.page[_JOINED_AT])
+
+
+def note_joined() -> None:
+    _board.page[_JOINED_AT] = 1

@@ -1,0 +1,1 @@
+"""The settings of a node: their model, their sources and their checks."""

@@ -1,0 +1,196 @@
+"""Sources of settings: the command line wins over ETCD_* variables and defaults; a configuration file replaces all
+three.
+
+The rules and texts are etcd's.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import socket
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from quorate.node.places import RUN_DIR_VARIABLE
+from quorate.node.settings import config_file, flags, old_names
+from quorate.node.settings.collected import Settings
+from quorate.node.settings.config import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL
+from quorate.node.settings.flags import FLAGS, CommandLine
+from quorate.node.settings.spelling import without_quotes
+from quorate.node.settings.validation import Invalid, covers
+
+ENVIRONMENT_PREFIX: Final = "ETCD_"
+
+CONFLICT: Final = (
+    "conflicting environment variable is shadowed by corresponding command-line flag "
+    "(either unset environment variable or disable flag))"
+)
+
+SECRET: Final = re.compile(r"PASS|SECRET|TOKEN|KEY|CREDENTIAL")  # occurs in variable names of etcd's images
+
+PEER_TIMEOUT_MS_MIN: Final = 5_000
+
+
+class Conflict(Exception):
+    """A setting is given both as a variable and as a flag."""
+
+    def __init__(self, variable: str) -> None:
+        super().__init__(CONFLICT)
+        self.variable = variable
+
+
+def gather(line: CommandLine, environment: Mapping[str, str]) -> Settings:
+    """Collect the settings of a node from its command line and environment.
+
+    Raises Invalid or Conflict with etcd's texts.
+    """
+    path = line.values.get("config-file") or without_quotes(environment.get("ETCD_CONFIG_FILE", ""))
+    if path:
+        settings = config_file.read(Path(path))
+        settings.note(
+            "info",
+            "loaded server configuration, other configuration command line flags and environment variables "
+            "will be ignored if provided",
+            path=path,
+        )
+    else:
+        settings = _from_flags(line, environment)
+    _raise_peer_timeouts(settings)
+    _write_members_alike(settings)
+    _drop_covered(settings)
+    _advertise_default_host(settings)
+    return settings
+
+
+def _from_flags(line: CommandLine, environment: Mapping[str, str]) -> Settings:
+    settings = Settings()
+    texts = dict(line.values)
+    _add_environment(texts, environment, settings)
+    settings.take_all(texts, {name: partial(flags.read_text, text=text) for name, text in texts.items()})
+    if "listen_client_urls" in settings.values and "advertise_client_urls" not in settings.values:
+        settings.values["advertise_client_urls"] = []
+    return settings
+
+
+def _add_environment(texts: dict[str, str], environment: Mapping[str, str], settings: Settings) -> None:
+    """Add the variables to the texts of the flags; Conflict if the command line sets the same one."""
+    names = {
+        ENVIRONMENT_PREFIX + name.upper().replace("-", "_"): name for name in (*FLAGS, *flags.OWN_FLAGS, *old_names.ALL)
+    }
+    used = set()
+    given = {name for name in texts if name not in flags.OWN_FLAGS or name == "config-file"}
+    for variable, name in names.items():
+        value = environment.get(variable, "")
+        if not value or name in given:
+            continue
+        if name == "version":
+            settings.note("warn", "cannot set special environment variable", key=variable, value=value)
+            used.add(variable)
+            continue
+        value = _as_meant(variable, value, settings)
+        if not value:
+            used.add(variable)
+            continue
+        try:
+            flags.check_text(name, value)
+        except flags.UsageError as error:
+            reason = str(error).partition(f"-{name}: ")[2]
+            raise Invalid(f'invalid value "{value}" for {variable}: {reason}') from None
+        texts[name] = value
+        used.add(variable)
+        settings.note(
+            "info",
+            "recognized and used environment variable",
+            **{"variable-name": variable, "variable-value": flags.shown(name, value)},
+        )
+    for variable, value in environment.items():
+        if right := _right_name(variable):
+            settings.note("warn", f"a variable without effect; did you mean {right}?", **{"variable-name": variable})
+        if variable in used or not variable.startswith(ENVIRONMENT_PREFIX):
+            continue
+        if names.get(variable) in given:
+            raise Conflict(variable)
+        if variable not in ("ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION"):
+            settings.note(
+                "warn",
+                "unrecognized environment variable",
+                **{"environment-variable": f"{variable}={flags.HIDDEN if SECRET.search(variable) else value}"},
+            )
+
+
+def _right_name(variable: str) -> str:
+    """The variable that one in small letters or with Quorate's name stands for; empty for all others."""
+    prefix, _, name = variable.upper().partition("_")
+    is_setting = name.lower().replace("_", "-") in FLAGS and prefix in ("ETCD", "QUORATE")
+    right = ENVIRONMENT_PREFIX + name
+    return right if is_setting and variable not in (right, RUN_DIR_VARIABLE) else ""
+
+
+def _as_meant(variable: str, value: str, settings: Settings) -> str:
+    """Strip quotes (from `docker --env-file`) and Windows line ends, which files of variables leave in values."""
+    meant = without_quotes(value.removesuffix("\r"))
+    if meant != value:
+        settings.note(
+            "warn", "ignoring the quotes or the carriage return around a value", **{"variable-name": variable}
+        )
+    return meant
+
+
+def _write_members_alike(settings: Settings) -> None:
+    """Normalize each URL of initial-cluster: the ids of the cluster and its members are computed from them."""
+    with contextlib.suppress(ValueError):  # reported by the validation
+        if text := settings.values.get("initial_cluster"):
+            settings.values["initial_cluster"] = flags.members_text(flags.read_members(text))
+
+
+def _drop_covered(settings: Settings) -> None:
+    """Drop a listen URL if another one listens on the same port of all addresses."""
+    for attribute in ("listen_client_urls", "listen_peer_urls", "listen_client_http_urls", "listen_metrics_urls"):
+        urls = settings.values.get(attribute, [])
+        for url in reversed(list(urls)):
+            wide = next((one for one in urls if one != url and _scheme(one) == _scheme(url) and covers(one, url)), None)
+            if wide is not None:
+                urls.remove(url)
+                settings.note("info", "listening once for two URLs of one port", url=wide, covers=url)
+
+
+def _scheme(url: str) -> str:
+    return url.partition(":")[0]
+
+
+def _raise_peer_timeouts(settings: Settings) -> None:
+    for attribute in ("raft_read_timeout", "raft_write_timeout"):
+        if settings.values.get(attribute, PEER_TIMEOUT_MS_MIN) < PEER_TIMEOUT_MS_MIN:
+            settings.values[attribute] = PEER_TIMEOUT_MS_MIN
+            settings.note("info", f"{attribute.replace('_', '-')} increased to minimum value: 5s")
+
+
+def _advertise_default_host(settings: Settings) -> None:
+    """Advertise the default route's address if the member listens on all addresses and sets no URL to advertise."""
+    pairs = [
+        ("listen_peer_urls", "initial_advertise_peer_urls", DEFAULT_PEER_URL),
+        ("listen_client_urls", "advertise_client_urls", DEFAULT_CLIENT_URL),
+    ]
+    for listen, advertise, default in pairs:
+        listening = settings.values.get(listen, [])
+        unspecified = [url for url in listening if flags.host_of(url) == "0.0.0.0"]  # noqa: S104 - nothing is bound here
+        if not unspecified or settings.values.get(advertise, [default]) != [default]:
+            continue
+        host = default_route_address()
+        if host:
+            settings.values[advertise] = [f"http://{host}:{flags.port_of(unspecified[0])}"]
+            settings.note("info", "advertising the address of the default route", host=host)
+
+
+def default_route_address() -> str | None:
+    """This machine's address on its default route; None if it has none. Sends nothing."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect(("192.0.2.1", 9))  # an address reserved for documentation: only the route is looked up
+        except OSError:
+            return None
+        address: str = probe.getsockname()[0]
+        return address

@@ -1,0 +1,1 @@
+"""Certificates, and the TLS contexts of the client and the peer side."""

@@ -1,0 +1,222 @@
+"""Answers to the api workers: those that are ready, and the places of those that follow later.
+
+An answer goes to the incarnation of the worker that sent the request. If that incarnation is gone, its clients are gone
+too, and the answer is dropped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.machine.headers import OutOfSpace, answered, failed
+from quorate.storage.reads.flows import PART_BYTES, Flow
+from quorate.storage.reads.questions import Answer, Compacting, Defragment
+from quorate.storage.reads.readers import Readers
+from quorate.storage.reads.scans import Body
+from quorate.storage.v2.waits import Waits
+from quorate.wire import errors
+from quorate.wire.messages import (
+    CONSENSUS_WORKER,
+    FIRST_PART,
+    LAST_PART,
+    RESULT,
+    RESULT_PART,
+    RESULTS,
+    STORAGE_WORKER,
+    Kind,
+    Origin,
+    Part,
+)
+from quorate.wire.sockets import Address, Channel, Endpoint
+from quorate.wire.v2 import Wait
+
+EARLY_RESULTS_MAX: Final = 4096
+LATE_BACKLOG_BYTES: Final = 1024 * 1024  # of a channel; above this, further large answers wait
+
+NO_ROOM: Final = failed(errors.NO_SPACE)
+
+Place = tuple[Origin, int, int]  # origin, chunk number, position in the chunk
+
+
+class LargeAnswer:
+    """An answer that is sent in parts."""
+
+    __slots__ = ("flow", "is_begun", "place")
+
+    def __init__(self, place: Place, flow: Flow) -> None:
+        self.place = place
+        self.flow = flow
+        self.is_begun = False  # the first part was sent
+
+
+class Answers:
+    """Sends results to the api workers of an endpoint, and to consensus for its own requests."""
+
+    def __init__(self, endpoint: Endpoint, readers: Readers, vacuum: Vacuum, v2_waits: Waits[Place]) -> None:
+        self.dropped_results = 0
+        self._v2_waits = v2_waits
+        self._endpoint = endpoint
+        self._readers = readers
+        self._vacuum = vacuum
+        self._early: list[tuple[Channel, int, bytes]] = []  # from a replay, for workers that have not connected yet
+        self._late: list[LargeAnswer] = []  # large answers that are ready
+        self._defragmenting: list[Place] = []
+        self._compacting: list[tuple[Place, int]] = []
+        self._unalarmed: list[Place] = []
+
+    @property
+    def is_late(self) -> bool:
+        """Large answers can be sent, or wait for room in a channel."""
+        return bool(self._late) and any(answer.flow.can_advance for answer in self._late)
+
+    def reply(self, origin: Origin, number: int, results: Sequence[Answer]) -> None:
+        """Answer a chunk. Results that are not ready yet are sent later."""
+        if origin.worker == STORAGE_WORKER:
+            return
+        first = 0
+        ready: list[bytes] = []
+        for position, result in enumerate(results):
+            if isinstance(result, bytes) and len(result) <= PART_BYTES:
+                ready.append(result)
+                continue
+            self._send(origin, number, first, ready)
+            first, ready = position + 1, []
+            if isinstance(result, bytes):  # small answers, those of writes above all, never wait or are lost behind it
+                self._late.append(LargeAnswer((origin, number, position), Flow([result[RESULT.size :]])))
+            elif isinstance(result, OutOfSpace):
+                self._unalarmed.append((origin, number, position))
+            elif isinstance(result, Wait):
+                self._v2_waits.add((origin, number, position), result)
+            elif isinstance(result, Compacting):
+                self._compacting.append(((origin, number, position), result.revision))
+            elif isinstance(result, Defragment):
+                self._defragmenting.append((origin, number, position))
+                self._vacuum.request()
+            else:
+                place = (origin, number, position)
+                self._readers.submit(self._deliver_to(*place), result.work, partial(self._send, *place, [NO_ROOM]))
+        self._send(origin, number, first, ready)
+
+    def meet(self, worker: Channel) -> None:
+        """A worker has connected: send it the answers that were made before."""
+        early, self._early = self._early, []
+        for channel, incarnation, results in early:
+            if channel is not worker:
+                self._early.append((channel, incarnation, results))
+            elif incarnation == channel.peer_incarnation:
+                channel.send(Kind.RESULTS, results)
+
+    def wait_for_compaction(self, finished_revision: int) -> bool:
+        """Whether a request waits for a compaction that is finished at this revision."""
+        return bool(self._compacting) and any(revision <= finished_revision for _, revision in self._compacting)
+
+    def compacted(self, finished_revision: int) -> None:
+        """Answer the requests that wait for a compaction up to this revision: the records are deleted from the disk."""
+        done = [each for each in self._compacting if each[1] <= finished_revision]
+        self._compacting = [each for each in self._compacting if each[1] > finished_revision]
+        for (origin, number, position), _ in done:
+            self._send(origin, number, position, [answered(b"")])
+
+    def without_room(self) -> None:
+        """The disk is full: refuse the waiting requests that need disk space."""
+        places = [*self._defragmenting, *(place for place, _ in self._compacting)]
+        self._defragmenting = []
+        self._compacting = []
+        for place in places:
+            self._send(*place, [NO_ROOM])
+
+    @property
+    def waits_for_alarm(self) -> bool:
+        """Refusals for lack of space wait until the alarm is active."""
+        return bool(self._unalarmed)
+
+    def alarmed(self) -> None:
+        """Send the refusals that waited for the alarm, because it is active or did not come in time."""
+        places, self._unalarmed = self._unalarmed, []
+        for place in places:
+            self._send(*place, [NO_ROOM])
+
+    def tell_waiting(self, now: float) -> None:
+        """Answer the clients of the v2 API that waited for an event which has come, or that have waited long."""
+        for place, event in self._v2_waits.ready(now):
+            body = event.pack()
+            if len(body) < PART_BYTES:
+                self._send(*place, [answered(body)])
+            else:
+                self._late.append(LargeAnswer(place, Flow([body])))
+
+    def defragmented(self) -> None:
+        """Answer the waiting Defragment requests: all free space was returned."""
+        places, self._defragmenting = self._defragmenting, []
+        for origin, number, position in places:
+            self._send(origin, number, position, [answered(b"")])
+
+    def send_late(self) -> None:
+        """Send each worker the next part of its large answers, so that small answers never wait behind a large one.
+
+        If a worker does not read, its large answers wait here. Other workers are not affected.
+        """
+        if not self._late:
+            return
+        late, self._late = self._late, []
+        begun: set[Place] = set()  # a question that was repeated has a second answer, which must wait for the first
+        for answer in late:
+            channel = self._endpoint.channels.get(_address(answer.place[0]))
+            if answer.place in begun or not self._advance(answer, channel):
+                begun.add(answer.place)
+                self._late.append(answer)
+
+    def _advance(self, answer: LargeAnswer, channel: Channel | None) -> bool:
+        """Send the next part, if there is one. Returns True if nothing is left to send, or nobody to send it to."""
+        origin, number, position = answer.place
+        flow = answer.flow
+        is_open = channel is not None and channel.opened and channel.peer_incarnation == origin.incarnation
+        if answer.is_begun and not is_open:
+            flow.is_unwanted = True  # the worker asks again when it is connected
+            return True
+        if not flow.can_advance or (channel is not None and channel.backlog_bytes > LATE_BACKLOG_BYTES):
+            return False
+        takes_parts = is_open and channel is not None and channel.knows_result_parts
+        is_small = flow.is_complete and flow.size <= PART_BYTES and not answer.is_begun
+        if channel is None or is_small or not takes_parts or flow.is_too_large or origin.worker == CONSENSUS_WORKER:
+            if flow.is_complete:
+                self._send(origin, number, position, flow.result(), count=1)
+            return flow.is_complete
+        marks = 0 if answer.is_begun else FIRST_PART
+        answer.is_begun = True
+        taken = flow.take()
+        if flow.is_over:
+            marks |= LAST_PART
+        channel.send(Kind.RESULT_PART, RESULT_PART.pack(number, origin.incarnation, position, marks), *taken)
+        return bool(marks & LAST_PART)
+
+    def _deliver_to(self, origin: Origin, number: int, position: int) -> Callable[[Body], None]:
+        def deliver(body: Body) -> None:
+            flow = body if isinstance(body, Flow) else Flow([body] if isinstance(body, bytes) else body)
+            self._late.append(LargeAnswer((origin, number, position), flow))
+
+        return deliver
+
+    def _send(self, origin: Origin, number: int, first: int, results: list[bytes], count: int = 0) -> None:
+        """Send results. `count` is given if one result consists of several parts."""
+        if not results:
+            return
+        count = count or len(results)
+        channel = self._endpoint.channels.get(_address(origin))
+        if channel is not None and not channel.opened and len(self._early) < EARLY_RESULTS_MAX:
+            head = RESULTS.pack(number, origin.incarnation, first, count)
+            self._early.append((channel, origin.incarnation, b"".join((head, *results))))
+            return
+        if channel is None or channel.peer_incarnation != origin.incarnation:
+            return  # the worker is gone, and so are its clients
+        if channel.full:
+            self.dropped_results += count
+            return
+        channel.send(Kind.RESULTS, RESULTS.pack(number, origin.incarnation, first, count), *results)
+
+
+def _address(origin: Origin) -> Address:
+    return Address(Part.CONSENSUS) if origin.worker == CONSENSUS_WORKER else Address(Part.API, origin.worker)

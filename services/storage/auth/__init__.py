@@ -1,0 +1,1 @@
+"""Users, roles and tokens, and the permissions that requests need."""

@@ -1,0 +1,1 @@
+"""Backups in etcd's format, and databases made from backups."""

@@ -1,0 +1,61 @@
+"""Returns free pages to the file system: Defragment in slices between two batches, without a pause in service."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.node.buckets import Buckets
+from quorate.storage.db.database import Database, room_for
+from quorate.storage.db.pacing import Rest, next_size
+from quorate.storage.db.schema import PAGE_BYTES
+from quorate.wire import system
+
+SLICE_PAGES: Final = 128  # at most; half a megabyte, one to two milliseconds on a fast disk
+SLICE_PAGES_MIN: Final = 8
+
+
+class Vacuum:
+    """Moves pages from the end of the file into free ones and truncates the file, until no page is free."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self.is_due = False
+        self.rest = Rest()
+        self._pages = SLICE_PAGES  # of the next slice
+        self.seconds = Buckets(0.1, 2, 13)  # from the request until no page was free
+        self._began = 0.0
+
+    def request_at_start(self, threshold_bytes: int) -> bool:
+        """Start if at least this many bytes would be returned; 0 means never. Returns whether it started."""
+        self._database.measure()
+        free_bytes = self._database.size_bytes - self._database.size_in_use_bytes
+        if threshold_bytes and free_bytes >= threshold_bytes:
+            self.request()
+        return self.is_due
+
+    def request(self) -> None:
+        """Start, or continue, until no page is free."""
+        if not self.is_due:
+            self._began = system.clock.perf_counter()
+        self.is_due = True
+
+    def give_up(self) -> None:
+        """Stop and leave the free pages in the file."""
+        self.is_due = False
+
+    def advance(self) -> None:
+        """Do one slice and commit it. The caller has committed all pending rows. DiskFull if there is no room."""
+        started = system.clock.perf_counter()
+        pages = self._pages
+        connection = self._database.connection
+        with room_for(self._database.path), self._database.alone_in_wal():
+            connection.executescript(f"PRAGMA incremental_vacuum({pages})")  # `execute` would stop after the first page
+        self._database.note_written(pages * PAGE_BYTES)
+        (free,) = connection.execute("PRAGMA freelist_count").fetchone()
+        self.is_due = free > 0
+        if not self.is_due:
+            self.seconds.add(system.clock.perf_counter() - self._began)
+        self._database.measure()
+        spent = system.clock.perf_counter() - started
+        self._pages = next_size(pages, spent, SLICE_PAGES_MIN, SLICE_PAGES)
+        self.rest.begin(spent)

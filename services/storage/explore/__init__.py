@@ -1,0 +1,1 @@
+"""Questions beyond etcd's API: trees, searches, histories, differences and usage."""

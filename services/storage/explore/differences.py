@@ -1,0 +1,96 @@
+"""The differences between two revisions: one pass over the changes between them, grouped by key inside SQLite."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from quorate.proto import explore_pb2 as explore
+from quorate.storage.db.database import read_blobs
+from quorate.storage.db.timed_queries import time_limited
+from quorate.storage.explore.dispatch import View, end_of
+from quorate.storage.explore.key_history import fill
+from quorate.storage.explore.moment_answers import fill_moment
+from quorate.storage.explore.search import key_condition
+from quorate.storage.mvcc import moments
+from quorate.wire import errors
+from quorate.wire.errors import CallFailed
+from quorate.wire.messages import MAIN_SHIFT
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from quorate.storage.auth.permissions import IntervalSet
+    from quorate.storage.mvcc.kvstore import Store
+    from quorate.storage.reads.questions import Deferred
+
+KEYS_MAX: Final = 1000  # keys in one answer
+BYTES_MAX: Final = 8 * 1024 * 1024  # bytes of values in one answer
+
+# For each changed key: its first and last record between the revisions, and the record before the first.
+_CHANGED: Final = """
+WITH changed AS (
+    SELECT key, min(id) AS first, max(id) AS last FROM history
+    WHERE id >= ? AND id < ? AND {where} GROUP BY key ORDER BY key LIMIT ?
+)
+SELECT c.key, h.prev, c.last FROM changed AS c JOIN history AS h ON h.id = c.first ORDER BY c.key
+"""
+
+
+class Differences:
+    """One question. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
+
+    def __init__(self, store: Store, view: View, question: explore.Differences) -> None:
+        self.revision = question.since
+        self._path: Path = store.database.path
+        self._question = question
+        self._view = view
+        self._last = question.until or store.revision
+        self._answer = explore.Answer(
+            revision=store.revision, compact_revision=store.compact_revision, partial=view.is_partial
+        )
+
+    def read(self) -> bytes:
+        """The Answer. A key that was created and deleted in between does not differ."""
+        question, answer = self._question, self._answer
+        limit = min(question.limit or KEYS_MAX, KEYS_MAX)
+        where, keys = key_condition(self._view)
+        bounds = (self.revision + 1 << MAIN_SHIFT, self._last + 1 << MAIN_SHIFT)
+        size = 0
+        with time_limited(self._path, answer) as connection:
+            moment_at = moments.lookup(connection)
+            rows = connection.execute(_CHANGED.format(where=where), (*bounds, *keys, limit + 1)).fetchall()
+            if len(rows) > limit:
+                answer.next = rows.pop()[0]
+            for key, before, after in rows:
+                if size > BYTES_MAX:
+                    answer.next = key
+                    break
+                wanted = [record for record in (before, after) if record and not record & 1]
+                if not wanted:
+                    continue
+                blobs = read_blobs(connection, wanted)
+                size += sum(map(len, blobs.values()))
+                difference = answer.differences.add(key=key)
+                if before in blobs:
+                    fill(difference.before, before, blobs[before], question.values)
+                    fill_moment(difference.before, moment_at(difference.before.revision))
+                if after in blobs:
+                    fill(difference.after, after, blobs[after], question.values)
+                else:
+                    difference.after.revision, difference.after.deleted = after >> MAIN_SHIFT, True
+                fill_moment(difference.after, moment_at(difference.after.revision))
+        return answer.SerializeToString()
+
+
+def answer(store: Store, readable: IntervalSet, question: explore.Differences) -> Deferred:
+    """The differences, read later. CallFailed if a revision is compacted or in the future."""
+    from quorate.storage.reads.questions import Deferred
+
+    first = question.since
+    if first > store.revision or question.until > store.revision:
+        raise CallFailed(errors.FUTURE_REV)
+    if first < max(1, store.compact_revision):
+        raise CallFailed(errors.COMPACTED)
+    begin = max(question.key, question.start)
+    end = end_of(question.key) if question.prefix else question.key + b"\0"
+    return Deferred(Differences(store, View.of(readable, begin, end), question))

@@ -1,0 +1,1 @@
+"""The history of all keys: index, ranges, events and compaction."""

@@ -1,0 +1,1 @@
+"""Requests that change nothing, and the threads that answer the large ones."""

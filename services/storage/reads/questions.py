@@ -1,0 +1,363 @@
+"""Questions: requests that change nothing. Each sees the state at its place in the stream.
+
+Small ranges are answered at once. A large one is answered later: `scans` prepares it and a reader thread (`readers`)
+completes it. Compaction waits for scans that need the records it would delete.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from google.protobuf.message import DecodeError, Message
+
+from quorate.proto import rpc_pb2
+from quorate.storage.backup import sender
+from quorate.storage.db.database import DiskFull
+from quorate.storage.db.records import integer_field
+from quorate.storage.db.schema import DamagedDatabase
+from quorate.storage.explore.dispatch import Explorer
+from quorate.storage.machine import txn
+from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.headers import MALFORMED, UNKNOWN, OutOfSpace, answered, failed
+from quorate.storage.mvcc import hashkv, ranges
+from quorate.storage.mvcc.key_lists import KeyList
+from quorate.storage.reads.scans import ChunkScan, KeyScan, Scan, Task, Work
+from quorate.wire import errors, system
+from quorate.wire.backups import unpack_order
+from quorate.wire.errors import CallFailed
+from quorate.wire.identity import NODE, Caller
+from quorate.wire.messages import MAIN_SHIFT, Chunk, Op, commands_of
+from quorate.wire.requests import plain_range_key
+from quorate.wire.v2 import Event, V2Error, Wait
+from quorate.wire.v2 import Request as V2Request
+
+
+class Deferred:
+    """An answer that a reader thread will produce."""
+
+    __slots__ = ("work",)
+
+    def __init__(self, work: Work) -> None:
+        self.work = work
+
+
+class Defragment:
+    """An answer that is sent when all free space was returned."""
+
+    __slots__ = ()
+
+
+class Compacting:
+    """An answer that is sent when everything compacted up to `revision` is deleted from the disk."""
+
+    __slots__ = ("revision",)
+
+    def __init__(self, revision: int) -> None:
+        self.revision = revision
+
+
+Answer = bytes | OutOfSpace | Deferred | Defragment | Compacting | Wait
+
+
+class Questions:
+    """Answers chunks of questions. Results are in order; a Deferred stands in the place of a later answer."""
+
+    def __init__(self, applier: Applier) -> None:
+        self._applier = applier
+        self._store = applier.store
+        self._headers = applier.headers
+        self._explorer = Explorer(applier)
+        self.hash_times = hashkv.HashTimes()
+        self.damage: DamagedDatabase | None = None  # found by a backup
+        self._operations_max: int | None = None
+        self._commands: dict[int, Callable[[bytes], Answer]] = {
+            Op.RANGE: self.range,
+            Op.RANGE_CHUNK: lambda body: self._timed(self.range_chunk, body),
+            Op.TXN: self.txn,
+            Op.LEASE_TIME_TO_LIVE: self.time_to_live,
+            Op.LEASE_LEASES: self.leases,
+            Op.ALARM: self.alarms,
+            Op.STATUS: self.status,
+            Op.HASH: self.hash,
+            Op.HASH_KV: self.hash_kv,
+            Op.DEFRAGMENT: self.defragment,
+            Op.COMPACTED: lambda body: Compacting(int.from_bytes(body, "little")),
+            Op.SNAPSHOT: self.snapshot,
+            Op.CREDENTIALS: self.credentials,
+            Op.TOKEN: self.token,
+            Op.PERMISSION: lambda _body: b"",
+            Op.OUT_OF_SPACE: self.out_of_space,
+            Op.V2: self.v2,
+            Op.V2_WAIT: self.v2_wait,
+            Op.V2_STATISTICS: self.v2_statistics,
+        }
+        auth = applier.auth
+        self._auth_questions: dict[int, Callable[[Caller | None, bytes], Message]] = {
+            Op.AUTH_STATUS: lambda caller, _body: auth.status(caller),
+            Op.USER_GET: auth.user,
+            Op.USER_LIST: lambda caller, _body: auth.users(caller),
+            Op.ROLE_GET: auth.role,
+            Op.ROLE_LIST: lambda caller, _body: auth.roles(caller),
+        }
+
+    def chunk(self, chunk: Chunk) -> list[Answer]:
+        """Answer the commands of a chunk in order."""
+        commands = self._commands
+        applier = self._applier
+        judged = applier.auth.enabled
+        results: list[Answer] = []
+        for op, identity, body in commands_of(chunk.commands):
+            command = commands.get(op)
+            try:
+                if judged and identity != NODE:
+                    applier.judge.check(op, identity, body)
+                if command is not None:
+                    answer = command(body)
+                elif op == Op.EXPLORE:
+                    answer = self._explorer.ask(identity, body)
+                elif op in self._auth_questions:
+                    answer = self._ask_auth(op, identity, body)
+                else:
+                    results.append(UNKNOWN)
+                    continue
+            except CallFailed as failure:
+                results.append(failed(failure.error))
+            except DecodeError:
+                results.append(MALFORMED)
+            except DiskFull:  # pending rows could not be written, so they could not be read
+                self._applier.disk_is_full = True
+                results.append(OutOfSpace())
+            else:
+                results.append(answered(answer) if isinstance(answer, bytes) else answer)
+        return results
+
+    def range(self, body: bytes) -> bytes | Deferred:
+        """Range. A request for one key without options, serializable or not, is read without a protobuf message."""
+        key = plain_range_key(body)
+        if key:
+            store = self._store
+            self._applier.counts["range"] += 1
+            record = store.index.newest.get(key, 1)
+            header = self._headers.at(store.revision)
+            return header if record & 1 else header + store.blob(record) + b"\x20\x01"
+        return self._timed(self._range_message, body)
+
+    def _timed(self, range_: Callable[[bytes], bytes | Deferred], body: bytes) -> bytes | Deferred:
+        """Answer a range and record how long it took. The readers record it for a deferred answer."""
+        times = self._applier.range_times
+        began = system.clock.perf_counter()
+        try:
+            answer = range_(body)
+        except CallFailed:
+            times.failed.add(system.clock.perf_counter() - began)
+            raise
+        times.measured += 1
+        if isinstance(answer, bytes):
+            times.good.add(system.clock.perf_counter() - began)
+        return answer
+
+    def _range_message(self, body: bytes) -> bytes | Deferred:
+        request = rpc_pb2.RangeRequest.FromString(body)
+        store = self._store
+        revision = store.check_revision(request.revision)
+        self._applier.counts["range"] += 1
+        header = self._headers.at(store.revision)
+        if (
+            request.keys_only
+            and not request.count_only
+            and revision == store.revision
+            and ranges.is_whole_and_plain(store, request)
+        ):
+            return self._key_list(request, revision, header)
+        if ranges.is_large(store, request, revision):
+            return Deferred(Scan(store, request, revision, header))
+        try:
+            return ranges.answer(store, request, revision, header, ranges.fetch_inline(store))
+        except ranges.TooMuch:
+            return Deferred(Scan(store, request, revision, header))
+
+    def _key_list(self, request: rpc_pb2.RangeRequest, revision: int, header: bytes) -> bytes | Deferred:
+        store = self._store
+        if not ranges.is_large(store, request, revision):
+            keys = store.keys(request.key, request.range_end)
+            list_ = KeyList(store)
+            list_.add(list(map(store.index.newest.__getitem__, keys)))
+            with suppress(ranges.TooMuch):
+                if list_.missing:
+                    list_.fill(ranges.fetch_inline(store)(list_.missing))
+                    store.remember_rows(list_.learned)
+                return b"".join((header, *list_.pack(), integer_field(ranges.COUNT_TAG, len(keys))))
+        return Deferred(KeyScan(store, request, revision, header))
+
+    def range_chunk(self, body: bytes) -> bytes | Deferred:
+        """A part of a range for RangeStream."""
+        request = rpc_pb2.RangeRequest.FromString(body)
+        store = self._store
+        revision = store.check_revision(request.revision)
+        self._applier.counts["range"] += 1
+        header = self._headers.at(store.revision)
+        if not ranges.is_large_chunk(store, request, revision):
+            with suppress(ranges.TooMuch):
+                selected = store.select(request.key, request.range_end, revision, request.limit + 1)
+                fetch = ranges.fetch_inline(store)
+                return ranges.chunk(request, selected.records, store.revision, header, fetch).pack()
+        return Deferred(ChunkScan(store, request, revision, header))
+
+    def txn(self, body: bytes) -> bytes:
+        """A transaction of compares and ranges."""
+        request = rpc_pb2.TxnRequest.FromString(body)
+        store = self._store
+        fields = txn.run(store, self._applier.lessor, request)
+        assert not store.sub, "a transaction that writes has its place in the log"
+        self._applier.counts["txn"] += 1
+        return self._headers.at(store.revision) + fields
+
+    # --- the v2 API --------------------------------------------------------------------------------------------------
+
+    def v2(self, body: bytes) -> bytes:
+        """A read of the v2 API's store."""
+        try:
+            return self._placed(self._applier.v2_store.do(V2Request.unpack(body)))
+        except V2Error as error:
+            return error.pack()
+
+    def v2_wait(self, body: bytes) -> bytes | Wait:
+        """The first event that a client waits for; the Wait itself if there is none yet."""
+        wait = Wait.unpack(body)
+        try:
+            event = self._applier.v2_store.wait(wait)
+        except V2Error as error:
+            return error.pack()
+        return wait if event is None else self._placed(event)
+
+    def v2_statistics(self, _body: bytes) -> bytes:
+        """The counters for /v2/stats/store."""
+        store = self._applier.v2_store
+        return store.statistics.text(len(store.waits)).encode()
+
+    def _placed(self, event: Event) -> bytes:
+        """Pack an event with this member's place in the log."""
+        marks = self._store.database.marks
+        return event._replace(raft_index=marks.applied_index, raft_term=self._headers.term).pack()
+
+    # --- auth --------------------------------------------------------------------------------------------------------
+
+    def credentials(self, body: bytes) -> bytes:
+        """The data that api needs to check a password."""
+        return self._applier.auth.credentials(body.decode()).pack()
+
+    def token(self, body: bytes) -> bytes:
+        """The caller that a token stands for; empty while auth is disabled."""
+        caller = self._applier.auth.caller_of(body.decode(), int(self._applier.now * 1000))
+        return caller.pack() if caller else b""
+
+    def _ask_auth(self, op: int, identity: bytes, body: bytes) -> bytes:
+        response = self._auth_questions[op](self._applier.judge.caller(identity), body)
+        return self._headers.at(self._store.revision) + response.SerializeToString()
+
+    # --- leases and alarms -------------------------------------------------------------------------------------------
+
+    def time_to_live(self, body: bytes) -> bytes:
+        """LeaseTimeToLive, measured by this member's clock."""
+        request = rpc_pb2.LeaseTimeToLiveRequest.FromString(body)
+        header = self._headers.at(self._store.revision)
+        lessor = self._applier.lessor
+        lease = lessor.leases.get(request.ID)
+        response = rpc_pb2.LeaseTimeToLiveResponse(ID=request.ID, TTL=-1)
+        if lease is not None:
+            response.TTL = max(0, int(lease.remaining(self._applier.now)))
+            response.grantedTTL = lease.granted_ttl
+            if request.keys:
+                response.keys.extend(lessor.keys_of(request.ID))
+        return header + response.SerializeToString()
+
+    def leases(self, _body: bytes) -> bytes:
+        """LeaseLeases."""
+        response = rpc_pb2.LeaseLeasesResponse()
+        for lease_id in self._applier.lessor.by_remaining_time():
+            response.leases.add(ID=lease_id)
+        return self._headers.at(self._store.revision) + response.SerializeToString()
+
+    def alarms(self, body: bytes) -> bytes:
+        """Alarm GET. The other actions are commands."""
+        if rpc_pb2.AlarmRequest.FromString(body).action != rpc_pb2.AlarmRequest.GET:
+            raise CallFailed(errors.UNKNOWN_METHOD)
+        return self._applier.alarm(body)
+
+    def out_of_space(self, body: bytes) -> OutOfSpace:
+        """An api worker refuses a change for lack of space.
+
+        Raise the alarm only if the change does not fit under the quota, not if the disk is full.
+        """
+        is_small = bool(body) and int.from_bytes(body, "little") < self._applier.space_left_bytes
+        self._applier.wants_space_alarm |= not is_small
+        return OutOfSpace()
+
+    # --- maintenance -------------------------------------------------------------------------------------------------
+
+    def status(self, _body: bytes) -> bytes:
+        """The fields of Status that storage knows."""
+        database = self._store.database
+        response = rpc_pb2.StatusResponse(
+            dbSize=database.size_bytes,
+            dbSizeInUse=database.size_in_use_bytes,
+            dbSizeQuota=self._applier.quota_bytes or 0,
+            raftAppliedIndex=database.marks.applied_index,
+        )
+        for kind, member_id in self._applier.alarms.get(rpc_pb2.NONE):
+            response.errors.append(f"memberID:{member_id} alarm:{rpc_pb2.AlarmType.Name(kind)} ")  # type: ignore[arg-type]
+        return self._headers.at(self._store.revision) + response.SerializeToString()
+
+    def defragment(self, _body: bytes) -> Defragment:
+        """Defragment. Answered when no page is free."""
+        return Defragment()
+
+    def snapshot(self, body: bytes) -> Deferred:
+        """Snapshot. The answer is empty once a process sends the backup to the api worker's socket. Otherwise it is the
+        reason for the failure.
+        """
+        path = self._store.database.path
+        target, members = unpack_order(body)
+
+        def work() -> bytes:
+            try:
+                sender.begin(path, target, members, self._note_damage)
+            except sender.NoBackup as finding:
+                return str(finding).encode()
+            return b""
+
+        return Deferred(Task(max(0, self._store.compact_revision), work))
+
+    def _note_damage(self, damage: str) -> None:
+        self.damage = DamagedDatabase(damage)
+
+    def hash(self, _body: bytes) -> Deferred:
+        """Hash of the whole history table."""
+        header = self._headers.at(self._store.revision)
+        path = self._store.database.path
+        end = self._store.main << MAIN_SHIFT
+
+        def work() -> bytes:
+            value = hashkv.timed(lambda: hashkv.hash_kv(path, -1, end), self.hash_times.whole_seconds)
+            return header + integer_field(b"\x10", value)
+
+        return Deferred(Task(0, work))
+
+    def hash_kv(self, body: bytes) -> Deferred:
+        """HashKV of the state at a revision."""
+        request = rpc_pb2.HashKVRequest.FromString(body)
+        store = self._store
+        revision = store.check_revision(request.revision)
+        header = self._headers.at(store.revision)
+        compact_revision = store.compact_revision
+        path = store.database.path
+
+        def work() -> bytes:
+            end = revision + 1 << MAIN_SHIFT
+            seconds = self.hash_times.revision_seconds
+            value = hashkv.timed(lambda: hashkv.hash_kv(path, compact_revision, end), seconds)
+            response = rpc_pb2.HashKVResponse(hash=value, compact_revision=compact_revision, hash_revision=revision)
+            return header + response.SerializeToString()
+
+        return Deferred(Task(max(0, compact_revision), work))

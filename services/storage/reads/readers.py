@@ -1,0 +1,151 @@
+"""Deferred answers and the reader threads that produce them."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from typing import Any, Final
+
+from quorate.node.buckets import Buckets
+from quorate.storage.machine.range_times import duration_buckets
+from quorate.storage.reads.flows import Flow
+from quorate.storage.reads.scans import Body, KeyScan, Scan, Task, Work
+from quorate.wire import system
+
+READER_THREADS: Final = 2  # a large read does not wait for another; more would only share two cores
+
+Deliver = Callable[[Any], None]  # called with the result of the work
+Refuse = Callable[[], None]
+
+
+class Readers:
+    """Runs deferred work: a few reads at a time, the others wait in order.
+
+    Only one `Task` runs at a time, because tasks may take minutes and must not delay ranges and history. `wake` is
+    called from a reader thread when there is something to collect.
+    """
+
+    def __init__(self, wake: Callable[[], None]) -> None:
+        self.image_seconds = Buckets(0.01, 2, 17)
+        self.range_seconds = duration_buckets()
+        self._wake = wake
+        self._pool = system.thread_pool(READER_THREADS, "reader")
+        self._waiting: deque[tuple[Deliver, Work, Refuse | None]] = deque()
+        self._tasks: deque[tuple[Deliver, Work, Refuse | None]] = deque()
+        self._naming: tuple[Deliver, Scan, Refuse | None] | None = None
+        self._reading: dict[Future[Body], tuple[Deliver, Work]] = {}
+
+    def submit(self, deliver: Deliver, work: Work, refuse: Refuse | None = None) -> None:
+        """Queue work; `deliver` is called with its result.
+
+        The changes applied before must be written first. If the disk has no room for them, `refuse` is called instead.
+        Without `refuse` the work waits.
+        """
+        (self._tasks if isinstance(work, Task) else self._waiting).append((deliver, work, refuse))
+
+    @property
+    def running(self) -> int:
+        """Number of reads that are running on a thread."""
+        return len(self._reading)
+
+    @property
+    def wants_turn(self) -> bool:
+        """Whether the main thread has something to do for a queued read now."""
+        return self._naming is not None or self._startable is not None
+
+    @property
+    def _startable(self) -> deque[tuple[Deliver, Work, Refuse | None]] | None:
+        """The queue whose first element may start next, None if nothing may."""
+        if len(self._reading) >= READER_THREADS:
+            return None
+        if self._tasks and not any(isinstance(work, Task) for _, work in self._reading.values()):
+            return self._tasks
+        return self._waiting or None
+
+    def revisions(self) -> Iterator[int]:
+        """The revisions that queued and running reads need. Compaction must keep them."""
+        for _, work, _ in (*self._waiting, *self._tasks):
+            yield work.revision
+        for _, work in self._reading.values():
+            yield work.revision
+        if self._naming:
+            yield self._naming[1].revision
+
+    def advance(self, commit: Callable[[], bool]) -> None:
+        """Do one slice for the first scan in the queue, or start a reader.
+
+        `commit` writes the pending rows before a reader starts. It returns False if the disk is full.
+        """
+        if self._naming is None:
+            startable = self._startable
+            if startable is None:
+                return
+            deliver, work, refuse = startable.popleft()
+            if not isinstance(work, Scan):
+                self._start(deliver, work, refuse, commit)
+                return
+            self._naming = (deliver, work, refuse)
+        deliver, scan, refuse = self._naming
+        if not scan.is_named:
+            scan.name_keys()
+        if scan.is_named:
+            self._naming = None
+            if scan.needs_reader:
+                self._start(deliver, scan, refuse, commit)
+            else:
+                deliver(scan.read())
+                self.range_seconds.add(system.clock.perf_counter() - scan.began)
+                self._wake()
+
+    def collect(self) -> None:
+        """Deliver the results of finished reads."""
+        if not self._reading:
+            return
+        for future in [future for future in self._reading if future.done()]:
+            deliver, work = self._reading.pop(future)
+            deliver(future.result())
+            if isinstance(work, Scan):
+                self.range_seconds.add(system.clock.perf_counter() - work.began)
+            if isinstance(work, KeyScan):
+                work.remember()
+
+    def without_room(self) -> None:
+        """Refuse the queued reads that can be refused: the changes applied before them cannot be written."""
+        if self._naming is not None:
+            self._waiting.appendleft(self._naming)
+            self._naming = None
+        waiting = (*self._waiting, *self._tasks)
+        self._waiting.clear()
+        self._tasks.clear()
+        for deliver, work, refuse in waiting:
+            if refuse is None:
+                self.submit(deliver, work)
+            else:
+                refuse()
+
+    def close(self) -> None:
+        """Wait for the running reads and drop the queued ones."""
+        self._waiting.clear()
+        self._tasks.clear()
+        self._pool.shutdown(wait=True, cancel_futures=True)
+
+    def _start(self, deliver: Deliver, work: Work, refuse: Refuse | None, commit: Callable[[], bool]) -> None:
+        if not commit():
+            (self._tasks if isinstance(work, Task) else self._waiting).appendleft((deliver, work, refuse))
+            self.without_room()
+            return
+        future: Future[Any]
+        if isinstance(work, Scan) and work.can_flow:
+            flow = Flow()
+            deliver(flow)
+            future = self._pool.submit(work.read_into, flow, self._wake)
+            self._reading[future] = (_delivered, work)
+        else:
+            future = self._pool.submit(work.read)
+            self._reading[future] = (deliver, work)
+        future.add_done_callback(lambda _: self._wake())
+
+
+def _delivered(_nothing: None) -> None:
+    """The answer was delivered when its reader started."""

@@ -1,0 +1,251 @@
+"""Large ranges: the main thread collects their keys between two batches, then a reader thread fetches the pairs.
+
+A scan is pinned to the revision at which it was requested. For keys that change meanwhile, it walks back to the older
+record. So a slice keeps no transaction open, and checkpoints continue.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Iterator
+from heapq import merge
+from itertools import chain, islice
+from typing import Final, Protocol
+
+from quorate.proto import rpc_pb2
+from quorate.storage.db import schema
+from quorate.storage.db.database import read_blobs, read_in_order
+from quorate.storage.db.records import integer_field
+from quorate.storage.mvcc import ranges
+from quorate.storage.mvcc.key_lists import KeyList
+from quorate.storage.mvcc.kvstore import Store, walk_back
+from quorate.storage.reads.flows import PART_BYTES, Flow
+from quorate.wire import system
+from quorate.wire.messages import MAIN_SHIFT
+
+SLICE_KEYS: Final = 2000  # half a millisecond of the main thread
+FETCH_RECORDS: Final = 1000  # records in one statement of a reader, at most
+FETCH_RECORDS_FIRST: Final = 16  # in its first one, while the size of a record is unknown
+
+Body = bytes | list[bytes] | Flow  # a large answer consists of parts, which are joined only when it is sent
+
+
+class Work(Protocol):
+    """Work for a reader thread."""
+
+    @property
+    def revision(self) -> int:
+        """The oldest revision that the work needs. Compaction waits if it would delete records visible there."""
+        ...
+
+    def read(self) -> Body:
+        """Produce the result. Runs on a reader thread after everything applied before was committed."""
+        ...
+
+
+class Task:
+    """Work that consists of one function and reads the whole database."""
+
+    def __init__(self, revision: int, read: Callable[[], bytes]) -> None:
+        self.revision = revision
+        self.read = read
+
+
+class Scan:
+    """One large range: the main thread collects its keys, a reader thread does the rest."""
+
+    def __init__(self, store: Store, request: rpc_pb2.RangeRequest, revision: int, header: bytes) -> None:
+        self.request = request
+        self.revision = revision
+        self.header = header
+        self.is_named = False  # all keys were collected
+        self.began = system.clock.perf_counter()
+        self._store = store
+        self._bound = revision + 1 << MAIN_SHIFT
+        self._behind: bytes | None = None
+        self._records: list[int] = []
+        self._walks: list[tuple[int, bytes]] = []  # (position in `_records`, key) of records newer than the bound
+        is_now = revision == store.revision
+        self._count = store.count(request.key, request.range_end) if is_now else 0
+        self._wanted = ranges.records_wanted(request) if is_now and not request.count_only else 0
+
+    def _next_keys(self) -> list[bytes]:
+        request = self.request
+        index = self._store.index
+        interval = request.key, request.range_end, self._behind
+        slice_ = index.live_slice(*interval, SLICE_KEYS)
+        if self._has_dead:
+            slice_ = list(islice(merge(slice_, index.dead_keys(*interval)), SLICE_KEYS))
+        self._behind = slice_[-1] if slice_ else None
+        return slice_
+
+    @property
+    def _is_current(self) -> bool:
+        """Whether nothing has changed since the request."""
+        return self._store.revision == self.revision
+
+    @property
+    def _has_dead(self) -> bool:
+        """Whether the interval has deleted keys."""
+        return bool(self._store.index.dead_span(self.request.key, self.request.range_end))
+
+    @property
+    def needs_reader(self) -> bool:
+        """Whether a reader thread is needed after all keys were collected."""
+        return True
+
+    def name_keys(self) -> None:
+        """Collect the next slice of keys."""
+        slice_ = self._next_keys()
+        newest = self._store.index.newest
+        bound = self._bound
+        records = self._records
+        if self._is_current and not self._has_dead:
+            records += map(newest.__getitem__, slice_)
+        else:
+            for key in slice_:
+                record = newest[key]
+                if record >= bound:
+                    self._walks.append((len(records), key))
+                elif record & 1:
+                    continue
+                records.append(record)
+        self.is_named = len(slice_) < SLICE_KEYS or (0 < self._wanted <= len(records) - len(self._walks))
+
+    def read(self) -> Body:
+        """The answer. Runs on a reader thread once all keys were collected and their records committed."""
+        connection = schema.open_reader(self._store.database.path, is_mapped=True)
+        try:
+            records = self._walked(connection)
+
+            def fetch(wanted: list[int]) -> list[bytes]:
+                pieces = _pieces(connection, wanted)
+                # A million small objects would fragment the memory.
+                return list(map(b"".join, pieces)) if self._joins_blobs else list(chain.from_iterable(pieces))
+
+            return self._respond(records, fetch)
+        finally:
+            connection.close()
+
+    @property
+    def can_flow(self) -> bool:
+        """Whether the answer can be sent while it is being read, with `read_into`."""
+        return self._joins_blobs and not self.request.count_only
+
+    def read_into(self, flow: Flow, wake: Callable[[], None]) -> None:
+        """Like `read`, but add the answer to `flow` piece by piece and call `wake` after each."""
+        connection = schema.open_reader(self._store.database.path, is_mapped=True)
+        try:
+            records = self._walked(connection)
+            count = self._count if self._count or self._wanted else len(records)
+            limit = ranges.limit_of(self.request) or len(records)
+            flow.add(self.header)
+            for piece in _pieces(connection, records[:limit]):
+                flow.add(b"".join(piece))
+                if flow.is_unwanted:
+                    return
+                wake()
+            flow.add(ranges.ending(count, count > limit))
+            flow.is_complete = True
+        finally:
+            connection.close()
+
+    def _walked(self, connection: sqlite3.Connection) -> list[int]:
+        """The collected records as they were at the revision of the request."""
+        if not self._walks:
+            return self._records
+        for position, key in self._walks:
+            self._records[position] = walk_back(connection, key, self._records[position], self._bound)
+        return [record for record in self._records if record and not record & 1]
+
+    @property
+    def _joins_blobs(self) -> bool:
+        """Whether `_respond` accepts the joined blobs of many records as one blob."""
+        return ranges.is_plain(self.request) and not self.request.keys_only
+
+    def _respond(self, records: list[int], fetch: ranges.Fetch) -> Body:
+        count = self._count if self._count or self._wanted else len(records)
+        return ranges.respond(self.request, records, count, self.header, fetch)
+
+
+def _pieces(connection: sqlite3.Connection, records: list[int]) -> Iterator[list[bytes]]:
+    """The blobs of records in order, about PART_BYTES at once."""
+    start, count = 0, FETCH_RECORDS_FIRST
+    while start < len(records):
+        piece = read_in_order(connection, records[start : start + count])
+        yield piece
+        start += count
+        count = max(1, min(FETCH_RECORDS, PART_BYTES * len(piece) // sum(map(len, piece))))
+
+
+class KeyScan(Scan):
+    """A large range without values at the current revision. The index holds most of the answer or all of it."""
+
+    def __init__(
+        self,
+        store: Store,
+        request: rpc_pb2.RangeRequest,
+        revision: int,
+        header: bytes,
+    ) -> None:
+        super().__init__(store, request, revision, header)
+        self._list = KeyList(store)
+
+    @property
+    def needs_reader(self) -> bool:
+        return bool(self._list.missing)
+
+    def name_keys(self) -> None:
+        slice_ = self._next_keys()
+        records = list(map(self._store.index.newest.__getitem__, slice_))
+        if not self._is_current or self._has_dead:
+            alive: list[int] = []
+            for key, record in zip(slice_, records, strict=True):
+                if record >= self._bound:
+                    self._list.add(alive)
+                    alive = []
+                    self._walks.append((len(self._list.missing), key))
+                    self._list.add_missing(record)
+                elif not record & 1:
+                    alive.append(record)
+            records = alive
+        self._list.add(records)
+        self.is_named = len(slice_) < SLICE_KEYS
+
+    def read(self) -> Body:
+        records = self._list.missing
+        if records:
+            connection = schema.open_reader(self._store.database.path, is_mapped=True)
+            try:
+                for position, key in self._walks:
+                    records[position] = walk_back(connection, key, records[position], self._bound)
+                self._list.fill(_alive(connection, records))
+            finally:
+                connection.close()
+        return [self.header, *self._list.pack(), integer_field(ranges.COUNT_TAG, self._count)]
+
+    def remember(self) -> None:
+        """Store the rows that were read, so that the next list of these keys reads less."""
+        self._store.remember_rows(self._list.learned)
+
+
+def _alive(connection: sqlite3.Connection, records: list[int]) -> Iterator[bytes]:
+    """The blob of each record, empty for tombstones and missing records."""
+    for start in range(0, len(records), FETCH_RECORDS):
+        piece = records[start : start + FETCH_RECORDS]
+        found = read_blobs(connection, [record for record in piece if record and not record & 1])
+        yield from [found.get(record, b"") for record in piece]
+
+
+class ChunkScan(Scan):
+    """A large part of a range. At any revision, it collects only as many keys as the part needs."""
+
+    _joins_blobs = False
+
+    def __init__(self, store: Store, request: rpc_pb2.RangeRequest, revision: int, header: bytes) -> None:
+        super().__init__(store, request, revision, header)
+        self._current = store.revision
+        self._wanted = request.limit + 1
+
+    def _respond(self, records: list[int], fetch: ranges.Fetch) -> bytes:
+        return ranges.chunk(self.request, records, self._current, self.header, fetch).pack()
