@@ -127,9 +127,7 @@ class Op(IntEnum):
     HASH = 14
     HASH_KV = 15
     DEFRAGMENT = 16
-    SNAPSHOT = (
-        17  # the answer is the path of a file with all keys, which the worker opens and removes; empty: disk full
-    )
+    SNAPSHOT = 17  # wire.backups; the answer is empty once the backup is being sent, else the reason for the failure
     COMPACTED = 22  # revision u64: answered when compaction up to it has removed everything from the disk
     CORRUPT_CHECK = 18  # proposed by storage, as the next two: every member hashes its history here and reports it
     CORRUPT_REPORT = 19  # log index of the check u64, member id u64, hash u32

@@ -1,11 +1,12 @@
 """Start and end of every process of a node: settings, log, signals, readiness, and the one place where errors are
 logged.
 
-A service's `__main__` is `lifecycle.run("storage", main)`. Its process ends in one of three ways:
+A service's `__main__` is `lifecycle.run("storage", main)`. Its process ends in one of four ways:
 
 - `main` returns: exit 0. This is the required reaction to SIGTERM and SIGINT.
 - `OperatorError`: one sentence for the operator, no stack trace, exit 1. The sentence is also written to the run
   directory, which makes the supervisor stop the whole node: a restart would not help.
+- `StartAgain`: one sentence, no stack trace, exit 2, and supervisor restarts the service.
 - any other exception is our own bug: logged with its stack trace, exit 2, and supervisor restarts the service.
 """
 
