@@ -34,7 +34,7 @@ class Rule:
     jitter_s: float = 0.0
     loss: float = 0.0  # share of chunks that arrive only after a retransmission
     bytes_per_s: float = 0.0  # 0: no limit
-    is_distance: bool = False  # a delay that the election timeout allows for, so the members have to serve
+    distance_s: float = 0.0  # a delay that does not add up between chunks; the members have to serve all the same
 
 
 class Link:
@@ -140,7 +140,9 @@ class Pipe(asyncio.Protocol):
 
     def _hold(self, data: bytes | None, size: int) -> None:
         loop = asyncio.get_running_loop()
-        self._due = max(self._due, loop.time()) + self.link.wait_s(size) if data is not None else self._due
+        if data is not None:
+            arrival = loop.time() + sum(rule.distance_s for rule in self.link.rules)
+            self._due = max(self._due, arrival) + self.link.wait_s(size)
         self._held.append((self._due, data))
         self._held_bytes += size
         if self._held_bytes >= HELD_BYTES_MAX and self.transport is not None:

@@ -108,7 +108,7 @@ class Record:
             clients.warden.grants if clients.warden is not None else [],
             [visit for guest in clients.guests for visit in guest.visits],
             [write for client in clients.impatient for write in client.abandoned],
-            [write for client in clients.impatient for write in client.acknowledged],
+            [write for client in (*clients.registers, *clients.impatient) for write in client.acknowledged],
         )
         return cls(
             ground.seed, len(ground.nodes), seconds, lasted, history, faults, clients.crowd.failures, ground.knobs,

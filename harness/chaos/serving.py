@@ -149,7 +149,7 @@ def sight(field: Battlefield) -> Sight:
     links = {pair: field.network.link(*pair) for pair in permutations(range(len(field.nodes)), 2)}
     well = frozenset(number for number, node in enumerate(field.nodes) if _is_well(node))
     rules = [rule for link in links.values() for rule in link.rules]
-    if len(well) == len(field.nodes) and len(set(rules)) == 1 and rules[0].is_distance:
+    if len(well) == len(field.nodes) and len(set(rules)) == 1 and rules[0].distance_s:
         return Sight(len(field.nodes), well)  # only without other faults: an election over this distance takes long
     return Sight(
         len(field.nodes),

@@ -24,6 +24,7 @@ EXPECTED: Final = (
     *TOKEN_TROUBLE,
     "Deadline Exceeded",
     "etcdserver: request timed out",
+    "etcdserver: request timed out, possibly due to previous leader failure",
     "etcdserver: leader changed",
     "etcdserver: no leader",
     "etcdserver: not leader",

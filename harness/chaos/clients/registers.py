@@ -12,6 +12,7 @@ import grpc
 from harness.chaos.calls import AsyncCaller, refusal
 from harness.chaos.clients.crowd import Crowd, never_sent, surely_without_effect
 from harness.chaos.cluster import Member
+from harness.checking.abandoned import Acknowledged
 from harness.checking.history import Fate, Kind, Operation, Txn
 from quorate.proto import kv_pb2, rpc_pb2
 
@@ -33,6 +34,7 @@ class Registers:
     ) -> None:
         self.operations: list[Operation] = []
         self.txns: list[Txn] = []
+        self.acknowledged: list[Acknowledged] = []  # of its puts
         self._crowd = crowd
         self._number = number
         self._places = places
@@ -114,6 +116,7 @@ class Registers:
         match kind:
             case Kind.PUT:
                 answer = await self._call("KV/Put", rpc_pb2.PutRequest(key=key, value=value))
+                self.acknowledged.append(Acknowledged(answer.header.revision, answer.header.raft_term))
                 return answer.header.revision, False, None
             case Kind.DELETE:
                 answer = await self._call("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key))

@@ -64,5 +64,5 @@ async def _sort_jobs(caller: AsyncCaller, times: int) -> float:
 @fault("far members", several)
 async def far_members(field: Battlefield, dice: random.Random, seconds: float) -> None:
     round_trip_s = min(ROUND_TRIP_S_MAX, dice.uniform(0.5, 0.65) * field.election_s)
-    rule = Rule(delay_s=round_trip_s / 2, is_distance=True)
+    rule = Rule(distance_s=round_trip_s / 2)
     await network.during(field, f"round trips of {round_trip_s:.2f} s", network.everyone(field), rule, seconds)

@@ -138,7 +138,13 @@ BUGS: Final[tuple[Bug, ...]] = (
         is_quick=True,
     ),
     Bug(log.reads_do_not_wait_for_their_read_index, "etcd #7331's class", 0, ("delay", "slow links inside"), nodes=3),
-    Bug(log.forwarded_entries_are_proposed_again, "jetcd's class", 4, ("leader transfer", "campaign"), nodes=3),
+    Bug(
+        log.forwarded_entries_are_proposed_again,
+        "jetcd's class",
+        5,
+        ("leader transfer", "campaign", "stop the leader's storage"),
+        nodes=3,
+    ),
     Bug(
         log.lost_entries_are_not_recognised_in_the_next_leaders_log,
         "jetcd's class",
@@ -167,7 +173,7 @@ BUGS: Final[tuple[Bug, ...]] = (
         is_quick=True,
     ),
     Bug(storage.rows_are_dropped_when_the_disk_is_full, "ENOSPC", 0, ("full database", "kill storage")),
-    Bug(storage.a_failed_checkpoint_counts_as_durable, "fsyncgate", 31, ("failing database", *POWER), nodes=1),
+    Bug(storage.a_failed_checkpoint_counts_as_durable, "fsyncgate", 227, ("failing database", *POWER), nodes=1),
     Bug(
         storage.a_restarted_storage_serves_older_reads,
         "here",
