@@ -33,11 +33,14 @@ import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from bench import messages
 from harness import deadlines, servers
+from harness.cluster import wait_until
+from quorate.proto import rpc_pb2
 from tests.conformance import normalise
 
 COMMAND_S: Final = 30.0
@@ -271,9 +274,17 @@ def play(script: Script, product: servers.Product, *etcdctl: str, kind: type[Ses
             node.start()
         for node in cluster.nodes:
             node.wait_answer(messages.KV_RANGE, messages.range_(b"a"))
+            wait_until(partial(_has_final_storage_version, node), f"{node.name} has migrated its storage")
         session = _session(kind, etcdctl, cluster, Path(directory))
         session.sorted = script.sorted
         return session.play(script.lines)
+
+
+def _has_final_storage_version(node: servers.Node) -> bool:
+    """Since 3.6, etcd serves with storage version 3.5 for a moment, and then raises it to its own."""
+    status = rpc_pb2.StatusResponse.FromString(node.call(messages.STATUS, b""))
+    generation = status.version.rpartition(".")[0]
+    return generation in ("3.4", "3.5") or status.storageVersion.startswith(generation)
 
 
 def _session(kind: type[Session], etcdctl: tuple[str, ...], cluster: servers.Cluster, directory: Path) -> Session:

@@ -28,7 +28,7 @@ TOOL = (sys.executable, "-m", "quorate.ctl.quorateutl")
 INSTALL = """
 import sys
 from pathlib import Path
-from quorate.storage import snapshot
+from quorate.storage.db import snapshot
 snapshot.install(Path(sys.argv[1]), Path(sys.argv[2]))
 """
 
