@@ -43,7 +43,7 @@ $(shell rm -rf $(VENV))
 endif
 endif
 
-.PHONY: help run cluster down test test-all test-long retest clients containers etcd constraints chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
+.PHONY: help run cluster down test test-all test-long retest clients upstream containers etcd constraints chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -71,6 +71,9 @@ retest: $(DEVELOPED) ## run the tests that failed last time, one at a time; fail
 
 clients: etcd ## run the long tests with third-party clients, also under failures; Patroni needs root
 	$(SUITE) -o faulthandler_timeout=0 -m clients $(TESTS)
+
+upstream: etcd ## run etcd's own suite `common` against Quorate; TESTS= is a pattern of names; needs Go
+	$(BIN)/python -m harness.upstream $(if $(TESTS),'$(TESTS)') $(MORE)
 
 containers: $(DEVELOPED) ## build the image and test the compose files; needs a Docker engine
 	$(SUITE) -o faulthandler_timeout=0 -m containers $(TESTS)

@@ -19,6 +19,12 @@ def is_installed() -> bool:
 def build(module: str, package: str, program: Path) -> None:
     """Build a package of the module with the flags of etcd's releases. Go itself rebuilds only after a change."""
     program.parent.mkdir(parents=True, exist_ok=True)
-    command = ["go", "build", "-trimpath", "-o", str(program), package]
+    run(module, "build", "-trimpath", "-o", str(program), package)
+
+
+def run(module: str, *arguments: str) -> str:
+    """The output of a Go command in the directory of the module. Raises CalledProcessError if it fails."""
     environment = os.environ | {"CGO_ENABLED": "0", "GOWORK": "off"}
-    subprocess.run(command, cwd=PROGRAMS / module, env=environment, check=True, timeout=BUILD_S)
+    return subprocess.check_output(
+        ["go", *arguments], cwd=PROGRAMS / module, env=environment, text=True, timeout=BUILD_S
+    )

@@ -20,6 +20,9 @@ jobs:
           - name: clients
             run: make clients REPEAT=late
             packages: default-jdk-headless patroni postgresql python3-etcd python3-idna
+          - name: etcd's suite
+            run: make upstream
+            packages: iproute2
           - name: long tests
             run: make test-long REPEAT=late
           - name: other seeds
@@ -51,6 +54,7 @@ jobs:
           path: |
             /tmp/quorate-chaos-*/*.log
             /tmp/quorate-chaos-*/*.txt
+            build/upstream
             harness/fuzzing/corpus
 
   containers:
