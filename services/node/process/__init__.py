@@ -1,1 +1,1 @@
-"""What every process of a node does at its start, while it runs, and at its end."""
+"""The life of each process of a node: its start, its signs of life, its profiler and its end."""
