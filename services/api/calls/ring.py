@@ -87,6 +87,7 @@ class Ring:
         }
         self._open_handlers: dict[Part, Callable[[bytes], None]] = {}
         self._role_handlers: list[Callable[[Role], None]] = []
+        self.on_finished: Callable[[Waiting], None] = lambda _chunk: None  # each chunk, answered or failed
         self.failure: asyncio.Future[None] = self._loop.create_future()  # raises the fault that ends this process
         self.role: Role | None = None  # None until consensus has reported it
         self.hung: tuple[str, ...] = ()  # the other processes of this node that hang
@@ -494,6 +495,7 @@ class Ring:
 
     def _forget(self, waiting: Waiting) -> None:
         del self._waiting[waiting.number]
+        self.on_finished(waiting)
         self._unanswered -= waiting.left
         if self._impatient:
             self._impatient.pop(waiting.number, None)

@@ -16,6 +16,8 @@ MS_PER_S = 1000
 def figures(driver: Driver, peers: Peers, round_trips: RoundTrips) -> str:
     """JSON with `received` and `sent` (messages with log entries), `followers` by id, and the ids of `removed` members.
 
+    `syncs` and `sync_s` are the number and the total duration of the log's syncs.
+
     A follower's latency is the kernel's estimate of the round trip. etcd measures how long it writes to the socket.
     """
     followers = {
@@ -30,6 +32,8 @@ def figures(driver: Driver, peers: Peers, round_trips: RoundTrips) -> str:
             "received": driver.intake.received_appends,
             "sent": sum(peer.sent_appends for peer in peers.peers.values()),
             "followers": followers,
+            "syncs": sum(driver.wal.syncs.counts),
+            "sync_s": driver.wal.syncs.total,
             "removed": [f"{number:x}" for number in sorted(driver.membership.removed)],
         }
     )
