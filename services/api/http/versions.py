@@ -1,23 +1,14 @@
 """/version: the version of the etcd API that this member implements, and Quorate's own version in a separate field."""
 
-from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
 from fastapi import APIRouter
 from pydantic import BaseModel, Field
 
 from quorate.api.http.node_view import NodeView
-from quorate.wire.versions import CLUSTER_VERSION, ETCD_VERSION
+from quorate.wire.versions import CLUSTER_VERSION, ETCD_VERSION, release
 
-
-def _installed() -> str:
-    try:
-        return version("quorate")
-    except PackageNotFoundError:
-        return "0+unknown"
-
-
-QUORATE_VERSION: Final = _installed()
+QUORATE_VERSION: Final = release()
 
 
 class Versions(BaseModel):

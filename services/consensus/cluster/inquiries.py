@@ -32,8 +32,10 @@ from quorate.wire.messages import (
     pack_command,
     unpack_results,
 )
+from quorate.wire.versions import release
 
 HASH_KV: Final = "/members/hashkv"
+REPORT: Final = "/members/report"  # for the list of members in /v1
 PROMOTE: Final = "/members/promote/"
 TEXT: Final = "text/plain; charset=utf-8"
 JSON: Final = "application/json"
@@ -59,6 +61,8 @@ class Inquiries:
         """Answer a request that opens no stream. Blocks, so it must not run in the loop's thread."""
         if request.path == HASH_KV:
             return self._hash_kv(request, body)
+        if request.path == REPORT and request.method == "GET":
+            return self._report()
         if request.path.startswith(PROMOTE):
             return self._promote(request)
         driver = self._driver
@@ -95,6 +99,14 @@ class Inquiries:
             "hash_revision": hashed.hash_revision,
         }
         return self._packed({"header": _without_zeros(place), **_without_zeros(found)})
+
+    def _report(self) -> bytes:
+        outcome = self._ask(Op.STATUS, b"", NODE)
+        if isinstance(outcome, EtcdError):
+            return self._refused(HTTPStatus.SERVICE_UNAVAILABLE, outcome.text)
+        status = rpc.StatusResponse.FromString(outcome)
+        member_id = f"{self._driver.member_id:x}"
+        return self._packed({"id": member_id, "version": release(), "db_bytes": status.dbSize})
 
     def _promote(self, request: Request) -> bytes:
         if request.method != "POST":
