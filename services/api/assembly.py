@@ -24,6 +24,7 @@ from quorate.api.http.front import Front, MetricsFront
 from quorate.api.http.gateway import Gateway
 from quorate.api.http.on_demand import OnDemand
 from quorate.api.http2.limits import Limits
+from quorate.api.metrics.activity import Sampler
 from quorate.api.metrics.fellows import Fellows
 from quorate.api.metrics.tally_publisher import Publisher
 from quorate.api.port.grpc import GrpcServer
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
 
 log = logs.named()
 
+AUTH_CHECK_S: Final = 5.0
 GRPC_OVERHEAD_BYTES: Final = 512 * 1024  # etcd: overhead of a gRPC message beyond max-request-bytes
 
 
@@ -146,6 +148,14 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
     gateway = Gateway(calls, message_bytes_max) if config.enable_grpc_gateway else None
     fellows = Fellows(ring, lifecycle.worker_number(), config.api_workers, lambda: metrics().text())
     this_node = ThisNode(ring, calls, fellows)
+    Sampler(ring, lifecycle.worker_number())
+    if config.enable_v2 and lifecycle.worker_number() == 0:
+        warn_of_v2(ring, calls)
+
+    async def v2_is_open() -> bool:
+        from quorate.api.http.v2.assembly import is_open
+
+        return await is_open(config, ring, calls)
 
     def make_pages() -> App:
         from quorate.api.calls.exploring import Exploring
@@ -160,6 +170,8 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
             config.max_txn_ops,
             config.console,
             config.run_path,
+            config=config,
+            v2_is_open=v2_is_open if config.enable_v2 else None,
         )
         return make_pages(services, metrics(), config.enable_grpc_gateway, with_profiles=config.enable_pprof)
 
@@ -174,6 +186,14 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
         gateway, pages, config.cors, config.host_whitelist, lambda: calls.callers.state.enabled, names_of(config), v2
     )
     return Listener(server, HttpServer(front), HttpServer(MetricsFront(pages)))
+
+
+def warn_of_v2(ring: Ring, calls: Calls) -> None:
+    """Log one line as soon as authentication is enabled."""
+    if calls.callers.state.enabled:
+        log.warn("authentication does not cover /v2, which shares the quota; restrict its guests or drop --enable-v2")
+    else:
+        ring.at(ring.now() + AUTH_CHECK_S, warn_of_v2, ring, calls)
 
 
 def names_of(config: Config) -> list[str]:

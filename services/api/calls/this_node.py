@@ -77,6 +77,12 @@ class ThisNode:
         body = await self._asked(lambda done: self._ring.call(ClusterOp.MEMBER_LIST, b"", done))
         return list(rpc_pb2.MemberListResponse.FromString(body).members)
 
+    async def leases(self) -> rpc_pb2.LeaseLeasesResponse:
+        """All leases that this member knows. Raises Failed."""
+        ring = self._ring
+        body = await self._asked(lambda done: ring.add(ring.local, Op.LEASE_LEASES, b"", done, identity=NODE))
+        return rpc_pb2.LeaseLeasesResponse.FromString(body)
+
     async def figures(self) -> str:
         """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises Failed."""
         body = await self._asked(lambda done: self._ring.call(ClusterOp.FIGURES, b"", done))

@@ -25,6 +25,12 @@ class NodeView(Protocol):
     async def cluster_version(self) -> str | None:
         """The version that the members have agreed on, such as "3.6.0". None until they have."""
 
+    async def members(self) -> list[rpc_pb2.Member]:
+        """The members that this one knows. Needs no quorum. Raises Failed."""
+
+    async def leases(self) -> rpc_pb2.LeaseLeasesResponse:
+        """All leases that this member knows. Raises Failed."""
+
     async def statistics(self) -> list[str]:
         """The metrics of the node's other processes as Prometheus text. Processes that do not answer in time are
         missing.

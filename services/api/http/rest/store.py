@@ -1,7 +1,7 @@
 """Calls of the routes below /v1 to etcd's API and to the explorer, with the identity of the request's caller."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,6 +15,7 @@ from quorate.api.calls.protocols import Calls, Failed, Metadata, call
 from quorate.api.http.gateway import metadata_of
 from quorate.api.http.node_view import NodeView
 from quorate.api.http.rest.problems import Problem
+from quorate.node.settings.config import Config
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -54,6 +55,8 @@ class Services:
     txn_ops_max: int = 128
     console: str = "on"  # or "read-only", or "off"
     run_path: Path | None = None  # directory with the sockets of the node's processes
+    config: Config | None = None
+    v2_is_open: Callable[[], Awaitable[bool]] | None = None  # whether guests may write below /v2; None without /v2
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a search through the keys, in memory
     summing: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a request that reads the whole database
 

@@ -6,6 +6,7 @@ from typing import Final
 
 from quorate.api.calls.dispatch import CallLimits, Calls
 from quorate.api.calls.passwords import Passwords
+from quorate.api.calls.protocols import Failed
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
 from quorate.api.calls.v2 import V2Store
@@ -20,15 +21,15 @@ from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
 from quorate.api.http.v2.users import Users
 from quorate.node.settings.config import Config
+from quorate.wire.errors import Code
+from quorate.wire.v2 import V2Error
 
 BCRYPT_COST: Final = 10  # etcd's v2 API does not follow --bcrypt-cost
 
 
 def make_v2(config: Config, ring: Ring, calls: Calls, node: ThisNode) -> V2Api:
     """The application for /v2."""
-    store: V2Store | StoreOverV3 = V2Store(ring, CallLimits(config.max_request_bytes, config.max_txn_ops))
-    if config.v2v3_prefix:
-        store = StoreOverV3(calls, config.v2v3_prefix)
+    store = _store(config, ring, calls)
     calls.when_stopping.append(store.is_stopping.set)
     member = ThisMember(ring, node, config.name)
     users = Users(store.do, Passwords(BCRYPT_COST))
@@ -53,3 +54,20 @@ def make_v2(config: Config, ring: Ring, calls: Calls, node: ThisNode) -> V2Api:
     }
     keys = Keys(store, access, member.cluster_id)
     return V2Api(keys, pages, guarded, member.cluster_id, config.max_request_bytes)
+
+
+async def is_open(config: Config, ring: Ring, calls: Calls) -> bool:
+    """Whether a client without a login may write keys at the top of /v2/keys. Raises Failed."""
+    if config.v2v3_prefix:  # its calls go through the v3 API, which checks them
+        return False
+    users = Users(_store(config, ring, calls).do, Passwords(BCRYPT_COST))
+    try:
+        return await Access(users).may("PUT", "/key", False, "", "")
+    except V2Error as error:
+        raise Failed(Code.UNAVAILABLE, str(error)) from error
+
+
+def _store(config: Config, ring: Ring, calls: Calls) -> V2Store | StoreOverV3:
+    if config.v2v3_prefix:
+        return StoreOverV3(calls, config.v2v3_prefix)
+    return V2Store(ring, CallLimits(config.max_request_bytes, config.max_txn_ops))
