@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.api.http.rest import findings
+from quorate.api.http.rest import findings, processes
 from quorate.api.http.rest.cluster import Member
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -41,7 +41,7 @@ def test_a_cluster_is_not_called_well_before_its_connections_are_known() -> None
     ],
 )
 def test_a_status_has_its_sentence(status: dict[str, object], kind: str) -> None:
-    assert kinds(rpc.StatusResponse(**status))[0] == kind  # type: ignore[arg-type]
+    assert [each for each in kinds(rpc.StatusResponse(**status)) if each != "good well"] == [kind]  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -55,12 +55,38 @@ def test_a_member_in_trouble_is_named(facts: dict[str, object], kind: str) -> No
     assert found[0].text.startswith("n3 is ")
 
 
+@pytest.mark.parametrize(
+    ("voters", "expected"),
+    [("+", 0), ("++", 0), ("+++", 1), ("++-", 0), ("+--", -1), ("++++", 1), ("+++++", 2), ("++++-", 1), ("++?", None)],
+)
+def test_the_reserve_counts_reached_voters_only(voters: str, expected: int | None) -> None:
+    members = [member("n", connected={"+": True, "-": False, "?": None}[sign]) for sign in voters]
+    assert findings.may_lose([*members, member("learner", learner=True)]) == expected
+
+
+@pytest.mark.parametrize(
+    ("users_checked", "v2_is_open", "verdict"), [(True, True, "v2-open"), (True, False, "well"), (False, True, "well")]
+)
+def test_an_open_v2_is_a_fault_beside_authentication(users_checked: bool, v2_is_open: bool, verdict: str) -> None:
+    assert (
+        findings.judge(rpc.StatusResponse(leader=1), [member("n1")], {}, users_checked, v2_is_open)[0].type == verdict
+    )
+
+
+def test_a_flame_graph_has_no_start_up_frames() -> None:
+    start = "MainThread;<frozen runpy>:_run_code;api/__main__:<module>;process/lifecycle:run;uvloop/__init__:run"
+    loop = f"{start};asyncio/runners:Runner.run"
+    (thread,) = processes.tree(f"{loop} 5\n{loop};calls/ring:Ring.add;asyncio/base_events:call_soon 7\n")["children"]
+    inner = {"name": "asyncio/base_events:call_soon", "us": 7, "children": []}
+    assert (thread["us"], thread["children"]) == (12, [{"name": "calls/ring:Ring.add", "us": 7, "children": [inner]}])
+
+
 def test_the_slowest_percent_of_syncs_counts() -> None:
     name = "etcd_disk_wal_fsync_duration_seconds_bucket"
     text = f'{name}{{le="0.008"}} 90\n{name}{{le="0.064"}} 100\n{name}{{le="+Inf"}} 100\n'
     samples = findings.read([f"# HELP {name}\n{text}"])
     assert findings.percentile(samples, "etcd_disk_wal_fsync_duration_seconds", 0.99) == 0.064
-    assert kinds(rpc.StatusResponse(leader=1), samples=samples) == ["note slow-disk", "good well"]
+    assert kinds(rpc.StatusResponse(leader=1), samples=samples) == ["good well", "note slow-disk"]
 
 
 def test_a_storage_process_older_than_its_api_is_named(pages: Pages) -> None:

@@ -238,7 +238,8 @@ def test_a_lock_shows_its_holder_and_who_waits(rest: Rest) -> None:
     rest.client.delete(f"/leases/{second}")
     assert rest.get("/locks", prefix="locks/")["locks"][0]["holder"]["lease"] == first
     rest.client.delete(f"/leases/{first}")
-    assert rest.get("/locks", prefix="locks/") == {"revision": rest.get("/leases")["revision"], "total": 0, "locks": []}
+    none = {"revision": rest.get("/leases")["revision"], "total": 0, "partial": False, "locks": []}
+    assert rest.get("/locks", prefix="locks/") == none
 
 
 def test_each_process_can_be_profiled(rest: Rest) -> None:

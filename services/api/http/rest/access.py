@@ -5,6 +5,7 @@ from typing import Annotated, Final, Literal
 from fastapi import Path
 from pydantic import Field
 
+from quorate.api.http.rest.cluster import has_leader
 from quorate.api.http.rest.models import Model, Named
 from quorate.api.http.rest.names import joined, split
 from quorate.api.http.rest.routing import api_router
@@ -54,6 +55,8 @@ class Me(Model):
     name: str | None = Field(default=None, description="Name of the user.")
     root: bool = Field(description="Whether the caller may do everything.")
     console: str = Field(description="`read-only` if browsers may not write here, else `on`.")
+    member: str | None = Field(default=None, description="Name of this member. Missing without a login.")
+    has_leader: bool = Field(description="Whether this member knows a leader. Signing in needs one.")
     reads: list[Keys] = Field(description="Keys that the caller may read.")
     writes: list[Keys] = Field(description="Keys that the caller may write.")
 
@@ -118,12 +121,16 @@ async def sign_in(store: Reader, who: Credentials) -> Session:
 
 @router.get("/me", summary="Read the caller's name and permissions", response_model_exclude_none=True)
 async def read_me(store: Reader) -> Me:
-    grants = (await store.explore(rights=explore.Rights())).grants
+    """By this member's own state, so it needs no majority."""
+    grants = (await store.explore("local", rights=explore.Rights())).grants
+    config = store.services.config
     return Me(
         enabled=grants.enabled,
         name=grants.user or None,
         root=grants.root,
         console=store.services.console,
+        member=config.name if config and (grants.user or not grants.enabled) else None,
+        has_leader=has_leader(store),
         reads=[_keys(each.key, each.range_end) for each in grants.readable],
         writes=[_keys(each.key, each.range_end) for each in grants.writable],
     )

@@ -22,7 +22,7 @@ FAR_BEHIND: Final = 1000  # entries
 QUOTA_SHARE: Final = 0.8
 FREE_SHARE: Final = 0.5
 FREE_BYTES: Final = 100 * 1024 * 1024  # less is not worth reporting
-_ORDER: Final[dict[Level, int]] = {"bad": 0, "warning": 1, "note": 2, "good": 3}
+_ORDER: Final[dict[Level, int]] = {"bad": 0, "warning": 1, "good": 2, "note": 3}
 _FIGURES: Final = {
     "puts": "etcd_mvcc_put_total",
     "deletes": "etcd_mvcc_delete_total",
@@ -77,14 +77,23 @@ def percentile(samples: Samples, histogram: str, share: float) -> float:
 
 
 def judge(
-    status: rpc.StatusResponse, members: Sequence[Member], samples: Samples, users_checked: bool
+    status: rpc.StatusResponse,
+    members: Sequence[Member],
+    samples: Samples,
+    users_checked: bool,
+    v2_is_open: bool = False,
 ) -> list[Finding]:
-    """All findings, the worst first. If there is no fault, one of them says so."""
+    """All findings. The first is the verdict: the worst fault, or that there is none."""
     found = [*_cluster(status, members), *_alarms(status), *_disk(status, samples)]
+    if users_checked and v2_is_open:
+        text = (
+            "/v2 accepts writes without a login, and they can fill the quota: restrict its guests or drop --enable-v2"
+        )
+        found.append(Finding(level="warning", type="v2-open", text=text))
     if not any(each.level in ("bad", "warning") for each in found):
         if any(each.connected is None for each in members):  # consensus did not report its figures in time
             text = "no fault is known, but the connections between the members could not be checked just now"
-            found.append(Finding(level="note", type="unchecked", text=text))
+            found.insert(0, Finding(level="note", type="unchecked", text=text))
         else:
             text = f"all is well: {_members(len(members))}, and every one is reached"
             found.append(Finding(level="good", type="well", text=text, facts={"members": len(members)}))
@@ -95,6 +104,16 @@ def judge(
         text = "users are not checked: everybody who reaches this port may read and write everything"
         found.append(Finding(level="note", type="open", text=text))
     return sorted(found, key=lambda each: _ORDER[each.level])
+
+
+def may_lose(members: Sequence[Member]) -> int | None:
+    """The number of further voters that may fail without the loss of the majority. Negative if the majority is lost,
+    None while a connection is unknown.
+    """
+    voters = [member for member in members if not member.learner]
+    if any(member.connected is None for member in voters):
+        return None
+    return sum(bool(member.connected) for member in voters) - (len(voters) // 2 + 1)
 
 
 def _cluster(status: rpc.StatusResponse, members: Sequence[Member]) -> Iterable[Finding]:

@@ -1,7 +1,9 @@
 """/v1/leases: leases with their keys and remaining time."""
 
 import asyncio
-from typing import Annotated, Final
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Annotated, Final, NamedTuple, TypeVar
 
 from fastapi import Path, Query
 from pydantic import Field
@@ -15,6 +17,9 @@ from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 
+A = TypeVar("A")
+B = TypeVar("B")
+AT_ONCE: Final = 100  # calls in progress for one request
 KEYS_MAX: Final = 100  # per lease in a list
 RENEWED_S: Final = 7.0
 
@@ -46,7 +51,16 @@ class Leases(Model):
 
     revision: int = Field(description=REVISION)
     total: int = Field(description="Number of leases.")
+    partial: bool = Field(description="Whether the list is limited to leases whose keys the caller may read.")
     leases: list[Lease] = Field(description="The leases.")
+
+
+class Visible(NamedTuple):
+    """The leases that a caller may see, the next one to expire first."""
+
+    revision: int
+    ids: list[int]
+    partial: bool
 
 
 @router.get("", summary="List leases with their keys, the next one to expire first", response_model_exclude_none=True)
@@ -55,11 +69,10 @@ async def list_leases(
     limit: Annotated[int, Query(ge=1, le=1000, description="Maximum number of leases.")] = 100,
     offset: Annotated[int, Query(ge=0, le=2**31, description="Number of leases to skip.")] = 0,
 ) -> Leases:
-    answer = await store.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
-    wanted = answer.leases[offset : offset + limit]
-    found = await asyncio.gather(*(read(store, each.ID) for each in wanted))
-    leases = [_lease(each, KEYS_MAX) for each in found if each.TTL >= 0]
-    return Leases(revision=answer.header.revision, total=len(answer.leases), leases=leases)
+    listed = await visible(store)
+    found = await read_all(store, listed.ids[offset : offset + limit])
+    leases = [_lease(each, KEYS_MAX) for each in found]
+    return Leases(revision=listed.revision, total=len(listed.ids), partial=listed.partial, leases=leases)
 
 
 @router.post("", status_code=201, summary="Grant a lease", response_model_exclude_none=True)
@@ -108,6 +121,41 @@ async def read(store: Store, number: int) -> rpc.LeaseTimeToLiveResponse:
     """A lease with its keys. Its TTL is -1 if it does not exist."""
     request = rpc.LeaseTimeToLiveRequest(ID=number, keys=True)
     return await store.call("Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse)
+
+
+async def visible(store: Store) -> Visible:
+    """All leases. etcd refuses that list if one lease has a key that the caller may not read. Then only the leases with
+    keys are listed whose keys the caller may all read.
+    """
+    answer = await if_permitted(store.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse))
+    if answer is not None:
+        return Visible(answer.header.revision, [each.ID for each in answer.leases], partial=False)
+    answer = await store.services.node.leases()
+    own = await read_all(store, [each.ID for each in answer.leases])
+    return Visible(answer.header.revision, [lease.ID for lease in own if lease.keys], partial=True)
+
+
+async def read_all(store: Store, ids: Sequence[int]) -> list[rpc.LeaseTimeToLiveResponse]:
+    """Those of the leases that still exist and that the caller may read."""
+    return [lease for lease in await in_batches(partial(read, store), ids) if lease.TTL >= 0]
+
+
+async def in_batches(ask: Callable[[A], Awaitable[B]], inputs: Sequence[A]) -> list[B]:
+    """The permitted answers in order. Only some calls are in progress at a time."""
+    answers: list[B | None] = []
+    for start in range(0, len(inputs), AT_ONCE):
+        answers += await asyncio.gather(*(if_permitted(ask(each)) for each in inputs[start : start + AT_ONCE]))
+    return [answer for answer in answers if answer is not None]
+
+
+async def if_permitted(asking: Awaitable[B]) -> B | None:
+    """The answer; None if the caller lacks a permission."""
+    try:
+        return await asking
+    except Failed as failed:
+        if failed.message != errors.PERMISSION_DENIED.text:
+            raise
+        return None
 
 
 def _lease(found: rpc.LeaseTimeToLiveResponse, keys_max: int | None) -> Lease:

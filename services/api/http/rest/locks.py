@@ -4,16 +4,15 @@ etcd stores neither as such. By the convention of its clients, a contender for N
 lease attached, and the oldest key below NAME/ holds the lock or leads.
 """
 
-import asyncio
-from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Any, Final
 
 from fastapi import Query
 from pydantic import ConfigDict, Field
 
-from quorate.api.http.rest.leases import read
-from quorate.api.http.rest.models import REVISION, Model, Named
+from quorate.api.http.rest.leases import in_batches, read_all, visible
+from quorate.api.http.rest.models import PARTIAL, REVISION, Model, Named
+from quorate.api.http.rest.moments import moments_of
 from quorate.api.http.rest.names import Prefix, lease_text, split
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
@@ -21,10 +20,7 @@ from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.ranges import prefix_end
 
-A = TypeVar("A")
-B = TypeVar("B")
 CONTENDERS_MAX: Final = 100  # of one lock in an answer
-AT_ONCE: Final = 100  # calls in progress for one request
 
 router = api_router("Leases", "/locks")
 
@@ -37,6 +33,8 @@ class Contender(Named):
     )
     ttl: int | None = Field(default=None, description="Remaining seconds of the lease.", examples=[42])
     since: int = Field(description="Revision at which it asked for the lock.", examples=[7])
+    user: str | None = Field(default=None, description="The user who asked for the lock, if changes are recorded.")
+    time: str | None = Field(default=None, description="The time of that request, if changes are recorded.")
     value: str | None = Field(default=None, description="The proposal of a candidate in an election.", examples=["n1"])
     value_base64: str | None = Field(default=None, description="The proposal in base64, if it is not text.")
 
@@ -59,6 +57,7 @@ class Locks(Model):
             "example": {
                 "revision": 9,
                 "total": 1,
+                "partial": False,
                 "locks": [
                     {
                         "name": "deploy",
@@ -73,6 +72,7 @@ class Locks(Model):
 
     revision: int = Field(description=REVISION)
     total: int = Field(description="Number of locks and elections.")
+    partial: bool = Field(description=PARTIAL)
     locks: list[Lock] = Field(description="The locks and elections, by name.")
 
 
@@ -83,13 +83,17 @@ async def list_locks(
     limit: Annotated[int, Query(ge=1, le=1000, description="Maximum number of locks.")] = 100,
 ) -> Locks:
     async with store.alone(store.services.searching):
-        answer = await store.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
-        leases = await _in_batches(partial(read, store), [each.ID for each in answer.leases])
+        listed = await visible(store)
+        leases = await read_all(store, listed.ids)
         names = sorted({name for lease in leases for name in names_of(lease) if name.startswith(prefix)})
-        found = await _in_batches(partial(_contenders, store), names[:limit])
+        found = await in_batches(partial(_contenders, store), names[:limit])
+        asked = await moments_of(store, {pair.create_revision: pair.key for _, each in found for pair in each.kvs})
     ttl = {lease.ID: lease.TTL for lease in leases}
-    locks = [_lock(name, each, ttl) for name, each in zip(names, found, strict=False) if each.kvs]
-    return Locks(revision=answer.header.revision, total=len(names), locks=locks)
+    locks = [_lock(name, each, ttl, asked) for name, each in found if each.kvs]
+    refused = len(names[:limit]) - len(found)
+    return Locks(
+        revision=listed.revision, total=len(names) - refused, partial=listed.partial or refused > 0, locks=locks
+    )
 
 
 def names_of(lease: rpc.LeaseTimeToLiveResponse) -> set[bytes]:
@@ -98,10 +102,10 @@ def names_of(lease: rpc.LeaseTimeToLiveResponse) -> set[bytes]:
     return {key.removesuffix(ending) for key in lease.keys if key.endswith(ending)}
 
 
-async def _contenders(store: Store, name: bytes) -> rpc.RangeResponse:
-    """The keys that compete for a lock, the oldest first."""
+async def _contenders(store: Store, name: bytes) -> tuple[bytes, rpc.RangeResponse]:
+    """The name of a lock, and the keys that compete for it, the oldest first."""
     start = name + b"/"
-    return await store.range(
+    return name, await store.range(
         rpc.RangeRequest(
             key=start,
             range_end=prefix_end(start),
@@ -112,24 +116,18 @@ async def _contenders(store: Store, name: bytes) -> rpc.RangeResponse:
     )
 
 
-def _lock(name: bytes, found: rpc.RangeResponse, ttl: dict[int, int]) -> Lock:
-    holder, *waiting = (_contender(pair, ttl) for pair in found.kvs)
+def _lock(name: bytes, found: rpc.RangeResponse, ttl: dict[int, int], asked: dict[int, dict[str, Any]]) -> Lock:
+    holder, *waiting = (_contender(pair, ttl, asked.get(pair.create_revision, {})) for pair in found.kvs)
     return Lock(**split("name", name), holder=holder, waiting=waiting, waiting_count=found.count - 1)
 
 
-def _contender(pair: kv_pb2.KeyValue, ttl: dict[int, int]) -> Contender:
+def _contender(pair: kv_pb2.KeyValue, ttl: dict[int, int], moment: dict[str, Any]) -> Contender:
     return Contender(
         **split("key", pair.key),
         lease=lease_text(pair.lease) if pair.lease else None,
         ttl=ttl.get(pair.lease),
         since=pair.create_revision,
+        user=moment.get("user"),
+        time=moment.get("time"),
         **(split("value", pair.value) if pair.value else {}),
     )
-
-
-async def _in_batches(ask: Callable[[A], Awaitable[B]], inputs: Sequence[A]) -> list[B]:
-    """The answers in order. Only some calls are in progress at a time."""
-    answers: list[B] = []
-    for start in range(0, len(inputs), AT_ONCE):
-        answers += await asyncio.gather(*map(ask, inputs[start : start + AT_ONCE]))
-    return answers

@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 from collections import Counter
+from itertools import dropwhile
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -26,6 +27,11 @@ MEASURED_S: Final = 0.2  # interval for the measurement of CPU load
 ANSWER_S: Final = 3.0
 SUPERVISOR_LOG: Final = "supervisord.log"
 _SPAWNED: Final = re.compile(r"spawned: '([a-z]+)(?:-(\d+))?'")
+# Frames that only start a process, a thread or an event loop.
+_START_UP: Final = re.compile(
+    r"<frozen runpy>:|.*:<module>$|.*/lifecycle:|.*/threading:|asyncio/(runners|base_events|events):|uvloop/"
+    r"|futures/thread:|.*/__main__:(main|serve)$"
+)
 
 router = api_router("Cluster")
 
@@ -106,13 +112,14 @@ async def processes(run_path: Path | None) -> list[Process]:
 
 
 def tree(folded: str) -> dict[str, Any]:
-    """Folded stack lines as nested {name, us, children}, the largest child first."""
+    """Folded stack lines as nested {name, us, children}, the largest child first, without start-up frames."""
     root: dict[str, Any] = {"name": "all", "us": 0, "children": {}}
     for line in folded.splitlines():
         stack, _, used = line.rpartition(" ")
         here = root
         here["us"] += int(used)
-        for name in stack.split(";"):
+        thread, *frames = stack.split(";")
+        for name in (thread, *dropwhile(_START_UP.match, frames)):
             here = here["children"].setdefault(name, {"name": name, "us": 0, "children": {}})
             here["us"] += int(used)
     return _listed(root)
