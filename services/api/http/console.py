@@ -13,7 +13,7 @@ from fastapi import APIRouter, Request
 from fastapi.responses import RedirectResponse, Response
 from starlette.exceptions import HTTPException
 
-PATH: Final = "/console/"
+PATH: Final = "console/"  # relative, so that a redirect stays below the path prefix of a proxy
 INDEX: Final = "index.html"
 TYPES: Final = {
     "css": "text/css; charset=utf-8",
@@ -76,7 +76,7 @@ def router() -> APIRouter:
     async def home() -> Response:
         return RedirectResponse(PATH, 308)
 
-    @pages.get(PATH + "{path:path}")
+    @pages.get(f"/{PATH}{{path:path}}")
     async def read(request: Request, path: str) -> Response:
         file = files().get(path or INDEX)
         if file is None:
