@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, Protocol
 
 from quorate.api.calls import faults
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream, Cancel, Done, Metadata
+from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata
 from quorate.api.calls.ring import Ring
 from quorate.api.http2.messages import PREFIX_BYTES, prefix
 from quorate.api.metrics.tally import REQUESTS, Requests, Tally
@@ -47,6 +47,8 @@ class Context:
 
     def __init__(self, metadata: Metadata, common_name: str = "") -> None:
         self.metadata = metadata
+        if isinstance(metadata, Certified):
+            common_name = metadata.common_name
         if "grpcgateway-accept" in metadata:  # the certificate is that of a JSON gateway, not of its client, as in etcd
             common_name = ""
         self.common_name = common_name  # of the verified client certificate, where --client-cert-auth is on

@@ -16,6 +16,17 @@ Method = TypeVar("Method", bound=Callable[..., None])
 Cancel = Callable[[], None]  # ends a call whose caller has given up; harmless after the call is done
 
 
+class Certified(dict[str, str]):
+    """The metadata of an HTTP request whose verified certificate names a user. No header can produce it."""
+
+    def __init__(self, metadata: Metadata, common_name: str) -> None:
+        super().__init__(metadata)
+        self.common_name = common_name
+
+    def __bool__(self) -> bool:
+        return True
+
+
 _TAKES_PARTS: Final = "takes_parts"  # attribute of a function
 
 
