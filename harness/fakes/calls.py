@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from typing import Any
 
 from quorate.api.calls.protocols import Cancel, Done, Metadata
 from quorate.proto import kv_pb2, rpc_pb2
@@ -40,6 +41,19 @@ class FakeStream:
 
     def resume(self) -> None:
         self.paused = False
+
+
+class FakeRangeStream(FakeStream):
+    """Answers a range in one part."""
+
+    def __init__(self, calls: "FakeCalls", *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._calls = calls
+
+    def send(self, body: bytes) -> None:
+        part = rpc_pb2.RangeStreamResponse(range_response=rpc_pb2.RangeResponse.FromString(self._calls.range(body)))
+        asyncio.get_running_loop().call_soon(self.respond, part.SerializeToString())
+        asyncio.get_running_loop().call_soon(self.done, 0, "")
 
 
 class FakeCalls:
@@ -87,6 +101,8 @@ class FakeCalls:
         done: Callable[[int, str], None],
         deadline_s: float | None = None,
     ) -> FakeStream:
+        if method == "/etcdserverpb.KV/RangeStream":
+            return FakeRangeStream(self, method, metadata, respond, done)
         self.streams.append(FakeStream(method, metadata, respond, done))
         return self.streams[-1]
 
@@ -105,7 +121,7 @@ class FakeCalls:
         return self._delete_range(rpc_pb2.DeleteRangeRequest.FromString(body)).SerializeToString()
 
     def txn(self, body: bytes) -> bytes:
-        """Supports compares of mod_revision and version with EQUAL and GREATER."""
+        """Supports compares of mod_revision and version with EQUAL, NOT_EQUAL and GREATER."""
         request = rpc_pb2.TxnRequest.FromString(body)
         response = rpc_pb2.TxnResponse(succeeded=True)
         for compare in request.compare:
@@ -113,7 +129,8 @@ class FakeCalls:
             by_mod = compare.target == rpc_pb2.Compare.MOD
             actual = present.mod_revision if by_mod else present.version
             wanted = compare.mod_revision if by_mod else compare.version
-            if not (actual > wanted if compare.result == rpc_pb2.Compare.GREATER else actual == wanted):
+            results = {rpc_pb2.Compare.GREATER: actual > wanted, rpc_pb2.Compare.NOT_EQUAL: actual != wanted}
+            if not results.get(compare.result, actual == wanted):
                 response.succeeded = False
         for operation in request.success if response.succeeded else request.failure:
             answer = response.responses.add()
@@ -142,8 +159,8 @@ class FakeCalls:
 
     def _range(self, request: rpc_pb2.RangeRequest) -> rpc_pb2.RangeResponse:
         found = self._selected(request.key, request.range_end)
-        kvs = found[: request.limit] if request.limit else found
-        return rpc_pb2.RangeResponse(header=self.header(), kvs=kvs, more=len(kvs) < len(found), count=len(found))
+        kvs = [] if request.count_only else found[: request.limit or None]
+        return rpc_pb2.RangeResponse(header=self.header(), kvs=kvs, more=0 < len(kvs) < len(found), count=len(found))
 
     def _delete_range(self, request: rpc_pb2.DeleteRangeRequest) -> rpc_pb2.DeleteRangeResponse:
         found = self._selected(request.key, request.range_end)

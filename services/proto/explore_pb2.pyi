@@ -412,6 +412,7 @@ class Answer(_message.Message):
     VERSIONS_FIELD_NUMBER: _builtins.int
     DIFFERENCES_FIELD_NUMBER: _builtins.int
     GRANTS_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """of the store when it was asked"""
     compact_revision: _builtins.int
@@ -426,6 +427,8 @@ class Answer(_message.Message):
     """keys or changes looked at"""
     total: _builtins.int
     """keys in the interval"""
+    failed: _builtins.bool
+    """the question could not be answered at all; `interrupted` is set too"""
     @_builtins.property
     def children(self) -> _containers.RepeatedCompositeFieldContainer[Global___Child]: ...
     @_builtins.property
@@ -448,10 +451,11 @@ class Answer(_message.Message):
         versions: _abc.Iterable[Global___Version] | None = ...,
         differences: _abc.Iterable[Global___Difference] | None = ...,
         grants: Global___Grants | None = ...,
+        failed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["children", b"children", "compact_revision", b"compact_revision", "differences", b"differences", "grants", b"grants", "interrupted", b"interrupted", "next", b"next", "partial", b"partial", "revision", b"revision", "searched", b"searched", "total", b"total", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["children", b"children", "compact_revision", b"compact_revision", "differences", b"differences", "failed", b"failed", "grants", b"grants", "interrupted", b"interrupted", "next", b"next", "partial", b"partial", "revision", b"revision", "searched", b"searched", "total", b"total", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

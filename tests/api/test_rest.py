@@ -79,7 +79,7 @@ def test_a_put_without_a_body_keeps_the_value(pages: Pages) -> None:
     [
         ("GET", "/v1/keys?Prefix=a", "Prefix: no parameter of this request; there are limit, cursor, keys_only"),
         ("PUT", f"{GREETING}?value=a", "value: no parameter of this request; there are lease, ttl"),
-        ("DELETE", f"{GREETING}?prefix=a", "prefix: no parameter of this request; there is none"),
+        ("DELETE", f"{GREETING}?prefix=a", "prefix: no parameter of this request; there are key"),
     ],
 )
 def test_an_unknown_parameter_is_refused(pages: Pages, method: str, path: str, text: str) -> None:
@@ -115,7 +115,7 @@ def test_a_put_only_if_the_key_exists(pages: Pages) -> None:
     assert pages.calls.keys == {}
 
 
-@pytest.mark.parametrize("headers", [{"If-Match": "x"}, {"If-Match": "-1"}, {"If-None-Match": '"1"'}])
+@pytest.mark.parametrize("headers", [{"If-Match": "x"}, {"If-Match": "-1"}, {"If-None-Match": '"1" "2"'}])
 def test_an_invalid_condition_is_a_bad_request(pages: Pages, headers: dict[str, str]) -> None:
     answer = pages.request("PUT", GREETING, content="hello", headers=headers)
     assert (400, 3) == (answer.status_code, answer.json()["code"])

@@ -146,7 +146,7 @@ def test_a_transaction_can_be_typed_with_curl(rest: Rest) -> None:
     first, second = (rest.client.post("/txn", content=json.dumps(wanted), headers=headers).json() for _ in range(2))
     assert first["succeeded"]
     assert (second["succeeded"], second["results"][0]["keys"][0]["value"]) == (False, "1")
-    bad = rest.client.post("/txn", json={"then": [{"put": "a"}, {"del": "b"}]})
+    bad = rest.client.post("/txn", json={"then": [{"get": "a"}, {"del": "b"}]})
     assert (bad.status_code, bad.json()["detail"]) == (400, "then.1.del: Extra inputs are not permitted")
 
 
@@ -292,7 +292,7 @@ def test_each_user_sees_what_the_same_user_sees_over_grpc() -> None:
         rest.client.post("/users", json={"name": "root", "password": "r", "roles": ["root"]})
         rest.client.post("/users", json={"name": "alice", "password": "a", "roles": ["app"]})
         assert httpx.post(f"http://{rest.node.endpoint}/v3/auth/enable", json={}).status_code == 200
-        assert rest.client.get("/tree").status_code == 400  # etcd's "user name is empty" is an invalid argument
+        assert rest.client.get("/tree").status_code == 401
         assert rest.client.post("/session", json={"name": "alice", "password": "wrong"}).status_code == 400
         token = rest.client.post("/session", json={"name": "alice", "password": "a"}).json()["token"]
         rest.client.headers["Authorization"] = token
@@ -309,7 +309,7 @@ def test_each_user_sees_what_the_same_user_sees_over_grpc() -> None:
         assert {**past, "children": past["children"][0]["path"]} == {**tree, "children": "app/"}
         assert rest.client.get("/history/secret/a").status_code == 403
         assert rest.client.get("/keys/secret/a").status_code == 403
-        assert rest.client.get("/watch", params={"wait": 0}).status_code == 403
+        assert rest.client.get("/watch", params={"wait": 0, "prefix": "secret/"}).status_code == 403
         assert rest.client.put("/keys/app/a", content="2").status_code == 403
         assert rest.client.post("/undo", json={"key": "app/a", "to": 2}).status_code == 403
         assert rest.client.get("/processes/api/profile").status_code == 403

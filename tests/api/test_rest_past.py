@@ -10,6 +10,7 @@ import pytest
 
 from harness import seeds
 from quorate.api.http.rest import past
+from quorate.api.http.rest.budget import Budget, Memory
 from quorate.api.http.rest.past import Folders
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
@@ -53,11 +54,13 @@ def test_each_key_is_counted_once(delimiter: bytes) -> None:
             assert is_folder == (bool(delimiter) and path.endswith(delimiter) and delimiter in group[0])
 
 
-def test_the_keys_of_an_old_revision_are_counted_here(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_keys_of_an_old_revision_are_counted_here() -> None:
     keys = [b"a/1", b"a/2", b"b"]
 
     class Store:
         """Knows the trees of recent revisions only."""
+
+        budget = Budget(Memory(0))
 
         async def explore(self, _way: str = "current", **kind: Any) -> explore.Answer:
             return explore.Answer(interrupted="past_tree" in kind, revision=9000, compact_revision=5)
@@ -65,11 +68,10 @@ def test_the_keys_of_an_old_revision_are_counted_here(monkeypatch: pytest.Monkey
         async def range(self, _request: rpc.RangeRequest) -> rpc.RangeResponse:
             return rpc.RangeResponse(count=len(keys))
 
-    async def parts(_store: object, _request: object) -> AsyncIterator[rpc.RangeResponse]:
-        for key in keys:
-            yield rpc.RangeResponse(kvs=[kv_pb2.KeyValue(key=key, mod_revision=7)])
+        async def parts(self, _request: object) -> AsyncIterator[rpc.RangeResponse]:
+            for key in keys:
+                yield rpc.RangeResponse(kvs=[kv_pb2.KeyValue(key=key, mod_revision=7)])
 
-    monkeypatch.setattr(past, "_parts", parts)
     question = explore.Tree(delimiter=b"/", limit=10)
     answer = asyncio.run(past.tree(cast("Any", Store()), question, 100))
     assert [(child.path, child.keys) for child in answer.children] == [(b"a/", 2), (b"b", 1)]

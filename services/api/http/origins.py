@@ -8,6 +8,9 @@ A page can also make the name of its own site resolve to this member (DNS rebind
 requested address. So over plain HTTP, a browser must use an IP address, a name of this member, or a name that nobody
 can register. With TLS, the certificate prevents this attack. Programs other than browsers send no `Origin` and are not
 affected.
+
+A browser also presents its user's certificate to this member, whichever page made the request. So with a certificate
+that names a user, pages of other origins may not even start a read.
 """
 
 from __future__ import annotations
@@ -24,6 +27,20 @@ READING: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 BROWSER: Final = b"Mozilla/"
 # Nobody can register names below these (RFC 6761, 6762, 8375; ICANN's .internal), or only Kubernetes assigns them.
 PRIVATE_SUFFIXES: Final = (".local", ".localhost", ".internal", ".home.arpa", ".test", ".svc", ".lan")
+FORWARDED: Final = frozenset({b"forwarded", b"via", b"x-forwarded-for", b"x-real-ip"})
+
+
+def certified_name(scope: Scope) -> str:
+    """The user in the client's verified certificate. Empty for a forwarded request: a proxy does not lend its name."""
+    name: str = scope.get("state", {}).get("common_name", "")
+    return "" if name and any(header in FORWARDED for header, _ in scope["headers"]) else name
+
+
+def _is_same_origin(headers: dict[bytes, str]) -> bool:
+    """Whether a request over TLS comes from this member's own page, from the address bar, or from no browser."""
+    own = "https://" + headers.get(b"host", "").lower()
+    is_own_site = headers.get(b"sec-fetch-site", "none") in ("none", "same-origin")
+    return is_own_site and headers.get(b"origin", own).lower() == own
 
 
 class Guard:
@@ -45,6 +62,8 @@ class Guard:
             return ""
         if origin and scope["method"] not in READING and origin.partition("://")[2] != host:
             return f"the page of {origin} may not write here: add its origin to --cors if it is yours"
+        if certified_name(scope) and not _is_same_origin(headers):
+            return "a page of another origin may not use your certificate: add its origin to --cors if it is yours"
         is_browser = bool(origin) or headers.get(b"user-agent", "").startswith(BROWSER.decode())
         if is_browser and scope["scheme"] == "http" and not self._is_own(host):
             return f'"{host}" is no name of this member: add http://{host} to --cors if it is (DNS rebinding)'

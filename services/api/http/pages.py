@@ -15,8 +15,7 @@ from starlette.exceptions import HTTPException
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http import console, debug, health, openapi
-from quorate.api.http.asgi import BodyTooLarge
-from quorate.api.http.rest import problems, routers
+from quorate.api.http.rest import problems, routers, routing
 from quorate.api.http.rest.store import Services
 from quorate.api.http.versions import QUORATE_VERSION
 from quorate.api.http.versions import router as versions_router
@@ -37,6 +36,7 @@ def make_pages(services: Services, metrics: Metrics, gateway: bool = True, with_
         swagger_ui_parameters={"docExpansion": "none", "defaultModelsExpandDepth": 0},
     )
     pages.state.services = services
+    pages.add_middleware(routing.Requests, services.value_bytes_max)
     pages.include_router(routers.router())
     if services.console != "off":
         pages.include_router(console.router())
@@ -47,7 +47,7 @@ def make_pages(services: Services, metrics: Metrics, gateway: bool = True, with_
     if with_profiles:
         pages.include_router(profiles.router())
     pages.add_exception_handler(HTTPException, _as_go_does)
-    for failure in (Failed, BodyTooLarge, RequestValidationError):
+    for failure in (Failed, RequestValidationError):
         pages.add_exception_handler(failure, _as_a_problem)
     document = _Document(pages, gateway)
     pages.openapi = document.read  # type: ignore[method-assign]

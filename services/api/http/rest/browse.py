@@ -1,6 +1,5 @@
 """/v1/tree, search, history, diff, usage and hot: explore keys, their versions and the space that they use."""
 
-import asyncio
 import time
 from typing import Annotated, Final, Literal
 
@@ -20,7 +19,7 @@ TAG: Final = "Explore"
 CHILDREN_MAX: Final = 5000
 SEARCH_S_MAX: Final = 30.0
 USAGE_S: Final = 30.0
-REST_S_MAX: Final = 0.05
+WORDS_MAX: Final = 16  # each is one pass over the keys or values
 
 router = api_router(TAG)
 
@@ -151,7 +150,7 @@ async def read_tree(
         question.limit = limit
         async with store.alone(store.services.summing):
             answer = await past.tree(store, question, revision)
-        children = [_child(prefix, child, deleted) for child in answer.children]
+        children = [_child(prefix, child, deleted) async for child in store.budget.paced(answer.children)]
         return Tree(
             revision=revision,
             total=answer.total,
@@ -162,9 +161,9 @@ async def read_tree(
     while True:
         question.limit = limit - len(children)
         answer = await store.explore("local" if children else "current", tree=question)
-        children += [_child(prefix, child, deleted) for child in answer.children]
+        children += [_child(prefix, child, deleted) async for child in store.budget.paced(answer.children)]
         question.start = answer.next
-        if not answer.next or len(children) >= limit:
+        if not answer.next or len(children) >= limit or store.budget.has_page:
             break
     return Tree(
         revision=answer.revision,
@@ -185,15 +184,11 @@ async def search(
     seconds: Annotated[float, Query(alias="time", gt=0, le=SEARCH_S_MAX, description="Time limit in seconds.")] = 1.0,
     cursor: Cursor = "",
 ) -> Hits:
-    words = [word.encode(errors="replace") for word in q.split()]
-    if not words:
-        raise Failed(Code.INVALID_ARGUMENT, "q has no word")
-    start = start_of(cursor)
-    if where == "values":
-        async with store.alone(store.services.summing):
-            return await _search_values(store, words, prefix, limit, seconds, start)
-    async with store.alone(store.services.searching):
-        return await _search_keys(store, words, prefix, limit, seconds, start)
+    words = [word.encode(errors="replace") for word in dict.fromkeys(q.split())]
+    if not 0 < len(words) <= WORDS_MAX:
+        raise Failed(Code.INVALID_ARGUMENT, f"q has {len(words)} words: give 1 to {WORDS_MAX}")
+    find = _search_values if where == "values" else _search_keys
+    return await find(store, words, prefix, limit, seconds, start_of(cursor))
 
 
 async def _search_keys(
@@ -205,14 +200,12 @@ async def _search_keys(
     searched = 0
     while True:
         question.limit = limit - len(hits)
-        asked_at = time.monotonic()
         answer = await store.explore("local" if searched else "current", find=question)
-        hits += [Hit(**split("key", child.path), mod_revision=child.mod_revision) for child in answer.children]
+        hits += await _hits(store, answer)
         searched += answer.searched
         question.start = answer.next
-        if not answer.next or len(hits) >= limit or time.monotonic() > ends_at:
+        if not answer.next or len(hits) >= limit or time.monotonic() > ends_at or store.budget.has_page:
             break
-        await asyncio.sleep(min(time.monotonic() - asked_at, REST_S_MAX))  # leaves half of the time to others
     return Hits(
         revision=answer.revision,
         hits=hits,
@@ -230,15 +223,15 @@ async def _search_values(
     if start and not (start.isdigit() and len(start) <= 19 and int(start) < 2**63):
         raise Failed(Code.INVALID_ARGUMENT, "cursor is not from a search in values: use `next` of the last answer")
     question = explore.FindValues(
-        prefix=prefix, words=words, limit=limit, time_ms=int(seconds * 1000), below=int(start or b"0")
+        prefix=prefix, words=words, limit=limit, time_ms=max(1, int(seconds * 1000)), below=int(start or b"0")
     )
     answer = await store.explore(way="heavy", find_values=question)
     return Hits(
         revision=answer.revision,
-        hits=[Hit(**split("key", child.path), mod_revision=child.mod_revision) for child in answer.children],
+        hits=await _hits(store, answer),
         total=answer.total,
         partial=answer.partial,
-        complete=not answer.next and not answer.interrupted,
+        complete=not answer.next,
         next=pack_start(answer.next),
     )
 
@@ -260,7 +253,7 @@ async def read_history(
         **split("key", key),
         revision=answer.revision,
         oldest_revision=max(1, answer.compact_revision),
-        versions=[Version.of(version, values) for version in answer.versions],
+        versions=[Version.of(version, values) async for version in store.budget.paced(answer.versions)],
         next=int(answer.next) if answer.next else None,
     )
 
@@ -285,7 +278,7 @@ async def compare(
         since=since,
         until=until or answer.revision,
         partial=answer.partial,
-        differences=[Difference.of(each, values) for each in answer.differences],
+        differences=[Difference.of(each, values) async for each in store.budget.paced(answer.differences)],
         next=pack_start(answer.next),
     )
 
@@ -293,8 +286,7 @@ async def compare(
 @router.get("/usage", summary="Sum up bytes by folder", response_model_exclude_none=True)
 async def read_usage(store: Reader, prefix: Prefix, delimiter: Delimiter = "/") -> Usage:
     question = explore.Usage(prefix=prefix, delimiter=delimiter.encode(), time_ms=int(USAGE_S * 1000))
-    async with store.alone(store.services.summing):
-        answer = await store.explore(way="heavy", usage=question)
+    answer = await store.explore(way="heavy", usage=question)
     shares = [
         Share(
             name=_name(prefix, child.path),
@@ -305,7 +297,7 @@ async def read_usage(store: Reader, prefix: Prefix, delimiter: Delimiter = "/") 
             history_bytes=child.history_bytes,
             changes=child.changes,
         )
-        for child in answer.children
+        async for child in store.budget.paced(answer.children)
     ]
     return Usage(revision=answer.revision, partial=answer.partial, complete=not answer.interrupted, children=shares)
 
@@ -317,13 +309,17 @@ async def read_hot(
     last: Annotated[int, Query(ge=1, le=100_000, description="Number of newest changes to examine.")] = 10_000,
     limit: Annotated[int, Query(ge=1, le=1000, description="Maximum number of keys.")] = 20,
 ) -> Hot:
-    async with store.alone(store.services.summing):
-        answer = await store.explore(way="heavy", hot=explore.Hot(prefix=prefix, last=last, limit=limit))
+    answer = await store.explore(way="heavy", hot=explore.Hot(prefix=prefix, last=last, limit=limit))
     keys = [
         HotKey(**split("key", child.path), changes=child.changes, bytes=child.bytes, mod_revision=child.mod_revision)
-        for child in answer.children
+        async for child in store.budget.paced(answer.children)
     ]
     return Hot(revision=answer.revision, looked_at=answer.total, partial=answer.partial, keys=keys)
+
+
+async def _hits(store: Store, answer: explore.Answer) -> list[Hit]:
+    children = store.budget.paced(answer.children)
+    return [Hit(**split("key", child.path), mod_revision=child.mod_revision) async for child in children]
 
 
 def _child(prefix: bytes, child: explore.Child, with_deleted: bool) -> Child:

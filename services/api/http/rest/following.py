@@ -1,24 +1,30 @@
-"""A watcher whose responses the caller awaits one by one, on top of etcd's Watch call."""
+"""Watchers whose responses the caller awaits one by one, on top of etcd's Watch call."""
 
 import asyncio
+import time
+from collections import deque
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from types import TracebackType
 from typing import Final, Self
 
 from quorate.api.calls.protocols import CallStream, Failed
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Store
+from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import Code
 
 WAITING_BYTES_MAX: Final = 1024 * 1024  # of responses that a slow client has not read yet
 REGISTERED_S: Final = 5.0
+ASK_AGAIN_S: Final = 0.1  # a watcher that is catching up does not answer a progress request
 
 
 class Watcher:
-    """`async with Watcher(store, request) as watcher: response = await watcher.next(timeout_s)`."""
+    """`async with Watcher(store, request, news) as watcher: response = await watcher.next(timeout_s)`."""
 
-    def __init__(self, store: Store, create: rpc.WatchCreateRequest) -> None:
+    def __init__(self, store: Store, create: rpc.WatchCreateRequest, news: asyncio.Event) -> None:
         self.since = create.start_revision - 1  # once it is registered: changes after this revision follow
         self._store = store
         self._create = create
@@ -27,7 +33,7 @@ class Watcher:
         self._waiting_bytes = 0
         self._is_paused = False
         self._end: Failed | None = None
-        self._news = asyncio.Event()
+        self._news = news  # set at each response; watchers may share it
 
     async def __aenter__(self) -> Self:
         """Wait until the watcher is registered. Raises Failed if the caller has no permission."""
@@ -57,16 +63,21 @@ class Watcher:
 
     async def next(self, timeout_s: float) -> rpc.WatchResponse | None:
         """The next response, or None after the time-out. Raises Failed when the watch has ended."""
-        if not self._responses and self._end is None:
-            self._news.clear()
-            try:
-                async with asyncio.timeout(timeout_s):
+        try:
+            async with asyncio.timeout(timeout_s):
+                while (response := self.poll()) is None:
+                    self._news.clear()
                     await self._news.wait()
-            except TimeoutError:
-                return None
+        except TimeoutError:
+            return None
+        return response
+
+    def poll(self) -> rpc.WatchResponse | None:
+        """The same as `next`, without waiting."""
         if not self._responses:
-            assert self._end is not None, "there was news"
-            raise self._end
+            if self._end is not None:
+                raise self._end
+            return None
         body = self._responses.pop(0)
         self._waiting_bytes -= len(body)
         if self._is_paused and not self._responses and self._stream is not None:
@@ -91,6 +102,84 @@ class Watcher:
     def _done(self, code: int, message: str) -> None:
         self._end = Failed(code, message or "the watch ended")
         self._news.set()
+
+
+class Merged:
+    """Watchers of several ranges as one: revisions come in order, and undivided.
+
+    A change is held back until all other watchers have reported a change or progress at its revision or a later one.
+    """
+
+    def __init__(self, watchers: list[Watcher], news: asyncio.Event) -> None:
+        self.since = watchers[0].since
+        self._news = news
+        self._reached = dict.fromkeys(watchers, self.since)  # all changes up to here have arrived
+        self._held: dict[Watcher, deque[kv_pb2.Event]] = {watcher: deque() for watcher in watchers}
+        self._asked_at: dict[Watcher, float] = {}  # of progress requests without a response
+        self._awaited: set[Watcher] | None = None  # for the caller's progress request
+
+    def ask_progress(self) -> None:
+        """Request a progress notification."""
+        self._awaited = set(self._held)
+
+    async def next(self, timeout_s: float) -> rpc.WatchResponse | None:
+        """See `Watcher.next`."""
+        ends_at = time.monotonic() + timeout_s
+        while True:
+            self._news.clear()
+            if (response := self._poll()) is not None:
+                return response
+            self._ask_lagging()
+            if (left_s := ends_at - time.monotonic()) <= 0:
+                return None
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._news.wait(), min(left_s, ASK_AGAIN_S) if self._asked_at else left_s)
+
+    def _poll(self) -> rpc.WatchResponse | None:
+        for watcher, held in self._held.items():
+            while not held and (response := watcher.poll()) is not None:
+                if response.canceled:
+                    return response
+                held += response.events
+                reached = held[-1].kv.mod_revision if held else response.header.revision
+                self._reached[watcher] = max(self._reached[watcher], reached)
+                self._asked_at.pop(watcher, None)
+                if self._awaited:
+                    self._awaited.discard(watcher)
+        complete = min(self._reached.values())
+        events = []
+        for held in self._held.values():
+            while held and held[0].kv.mod_revision <= complete:
+                events.append(held.popleft())
+        if not events and self._awaited != set():
+            return None
+        self._awaited = None
+        events.sort(key=lambda event: event.kv.mod_revision)
+        return rpc.WatchResponse(header=rpc.ResponseHeader(revision=complete), events=events)
+
+    def _ask_lagging(self) -> None:
+        oldest = min((held[0].kv.mod_revision for held in self._held.values() if held), default=0)
+        now = time.monotonic()
+        for watcher, reached in self._reached.items():
+            is_needed = reached < oldest or watcher in (self._awaited or ())
+            if not is_needed:
+                self._asked_at.pop(watcher, None)
+            elif now - self._asked_at.get(watcher, -ASK_AGAIN_S) >= ASK_AGAIN_S:
+                self._asked_at[watcher] = now
+                watcher.ask_progress()
+
+
+@asynccontextmanager
+async def watching(store: Store, requests: list[rpc.WatchCreateRequest]) -> AsyncIterator[Watcher | Merged]:
+    """Watch these ranges. All begin at the revision of the first."""
+    news = asyncio.Event()
+    async with AsyncExitStack() as stack:
+        watchers: list[Watcher] = []
+        for request in requests:
+            if watchers:
+                request.start_revision = watchers[0].since + 1
+            watchers.append(await stack.enter_async_context(Watcher(store, request, news)))
+        yield watchers[0] if len(watchers) == 1 else Merged(watchers, news)
 
 
 def ended(response: rpc.WatchResponse) -> Failed:

@@ -1,21 +1,24 @@
 """/v1/keys: keys as text for curl, with GET, PUT, PATCH and DELETE on paths, conditions as If-Match, and pages.
 
-Each request is one call of etcd's KV service. Revisions, linearizable reads, permissions and error texts are therefore
+Requests are calls of etcd's KV service. Revisions, linearizable reads, permissions and error texts are therefore
 the same. A key is the rest of the path, where percent-encoding stands for any byte. A value is the unchanged body.
 """
 
-import json
+import asyncio
+import random
+import time
 from typing import Annotated, Any, Final
 
-from fastapi import Header, Query, Request
+from fastapi import Query, Request
 from fastapi.responses import JSONResponse, Response
 
 from quorate.api.calls.protocols import Failed
-from quorate.api.http.asgi import read_body
+from quorate.api.http import json_text
+from quorate.api.http.conditions import ANY, Conditions, revisions_of, tag_of
 from quorate.api.http.rest import deleting, models
-from quorate.api.http.rest.models import Deleted, Page, Pair, Stored
-from quorate.api.http.rest.moments import Who, moments_of
+from quorate.api.http.rest.models import Deleted, Page, Pair, Stored, Who
 from quorate.api.http.rest.names import (
+    REVISION_MAX,
     Cursor,
     KeyOfPath,
     Prefix,
@@ -25,7 +28,7 @@ from quorate.api.http.rest.names import (
     text_of,
 )
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.routing import api_router
+from quorate.api.http.rest.routing import Conditional, api_router, check_json, precondition_failed
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -35,15 +38,11 @@ from quorate.wire.ranges import prefix_end
 TAG: Final = "Keys"
 LIMIT_DEFAULT: Final = 100
 LIMIT_MAX: Final = 10_000
-PATCH_TRIES: Final = 3  # if other clients change the same value at the same time
+PATCH_S: Final = 10.0  # of new tries, while other clients change the same value
+BACKOFF_S_MAX: Final = 0.1
 TTL_MAX: Final = 9_000_000_000  # seconds; etcd's limit
 
-IfMatch = Annotated[
-    str | None,
-    Header(description='The ETag that the key must have, the revision of its last change: `"7"`. `*`: any.'),
-]
-IfNoneMatch = Annotated[str | None, Header(description="`*`: only if the key does not exist.")]
-Revision = Annotated[int, Query(ge=0, description="Read the state at this revision. 0: now.")]
+Revision = Annotated[int, Query(ge=0, le=REVISION_MAX, description="Read the state at this revision. 0: now.")]
 Serializable = Annotated[bool, Query(description="Read this member's own state, which may be stale.")]
 
 _ABSENT: Final[dict[int | str, dict[str, Any]]] = {404: {"model": models.Problem, "description": "No such key."}}
@@ -73,8 +72,8 @@ async def list_keys(
         keys_only=keys_only,
         serializable=serializable,
     )
-    found = await store.range(wanted)
-    pairs = [Pair.of(kv, without_value=keys_only) for kv in found.kvs]
+    found = await store.page(wanted)
+    pairs = [Pair.of(kv, without_value=keys_only) async for kv in store.budget.paced(found.kvs)]
     at = start.revision or found.header.revision
     following = Cursor(at, found.kvs[-1].key + b"\0", start.range_end).text() if found.more else None
     return Page(keys=pairs, revision=at, count=found.count, next=following)
@@ -83,7 +82,12 @@ async def list_keys(
 @router.get(
     "/keys/{key:path}",
     summary="Read one key",
-    responses={**_ABSENT, 200: {"model": Pair, "content": {"application/octet-stream": {}}}},
+    responses={
+        200: {"model": Pair, "content": {"application/octet-stream": {}}},
+        304: {"description": "If-None-Match names the key's ETag."},
+        **_ABSENT,
+        **_CONFLICT,
+    },
 )
 async def read_key(
     store: Reader,
@@ -94,12 +98,12 @@ async def read_key(
     who: Who = False,
 ) -> Response:
     kv = await _present(store, rpc.RangeRequest(key=key, revision=revision, serializable=serializable))
-    headers = {"ETag": f'"{kv.mod_revision}"'}
+    headers = {"ETag": tag_of(kv.mod_revision)}
     if raw:
         return Response(kv.value, media_type="application/octet-stream", headers=headers | RAW_HEADERS)
     pair = Pair.of(kv).model_dump(exclude_none=True)
     if who:
-        pair |= (await moments_of(store, {kv.mod_revision: kv.key})).get(kv.mod_revision, {})
+        pair |= (await store.moments({kv.mod_revision: kv.key})).get(kv.mod_revision, {})
     return JSONResponse(pair, headers=headers)
 
 
@@ -116,15 +120,13 @@ async def store_key(
     request: Request,
     store: Writer,
     key: KeyOfPath,
-    if_match: IfMatch = None,
-    if_none_match: IfNoneMatch = None,
+    conditions: Conditional,
     lease: Annotated[str, Query(pattern="^[0-9a-fA-F]{1,16}$", description="Lease, hexadecimal.")] = "0",
     ttl: Annotated[int, Query(ge=0, le=TTL_MAX, description="Seconds to live, by a new lease for this key.")] = 0,
 ) -> Response:
-    value = await read_body(request.receive, store.services.value_bytes_max)
+    value = await request.body()
     if not value and not {"content-length", "transfer-encoding"} & set(request.headers):
         raise Failed(Code.INVALID_ARGUMENT, "the value is missing; send it as the body, an empty one with `curl -d ''`")
-    conditions = _conditions(key, if_match, if_none_match)
     granted = 0
     if ttl:
         if int(lease, 16):
@@ -153,40 +155,45 @@ async def store_key(
         }
     },
 )
-async def patch_key(request: Request, store: Writer, key: KeyOfPath, if_match: IfMatch = None) -> Response:
-    body = await read_body(request.receive, store.services.value_bytes_max)
-    try:
-        patch = json.loads(body)
-    except ValueError as error:
-        raise Failed(Code.INVALID_ARGUMENT, f"the patch is no JSON: {error}") from None
-    for tries_left in reversed(range(PATCH_TRIES)):
+async def patch_key(request: Request, store: Writer, key: KeyOfPath, conditions: Conditional) -> Response:
+    """The change is atomic, and all other bytes of the value stay as they are."""
+    patch = await request.body()
+    check_json(patch, store.services)
+    began = time.monotonic()
+    while (tried_s := time.monotonic() - began) < PATCH_S:
+        if tried_s > PATCH_S / 1000:
+            await asyncio.sleep(random.uniform(0, min(tried_s, BACKOFF_S_MAX)))  # noqa: S311 - only spreads the tries
         kv = await _present(store, rpc.RangeRequest(key=key))
-        conditions = _conditions(key, if_match or str(kv.mod_revision), None)
+        tag = tag_of(kv.mod_revision)
+        if conditions.fails_match(tag) or conditions.fails_none_match(tag):
+            raise precondition_failed(conditions, tag)
+        store.budget.hold(len(patch))
+        store.budget.charge(2 * len(kv.value))
         try:
-            value = json.dumps(merged(json.loads(kv.value), patch), ensure_ascii=False, separators=(",", ":")).encode()
-        except (ValueError, RecursionError):
-            raise Problem(415, "not-json", f"the value of {text_of(key)} is no JSON", Code.INVALID_ARGUMENT) from None
-        try:
-            put = rpc.PutRequest(key=key, value=value, prev_kv=True, ignore_lease=True)
-            return _stored(await _put(store, conditions, put))
-        except PreconditionFailed:
-            if if_match or not tries_left:
-                raise
-    raise AssertionError("the last try raises")
+            value = await json_text.merged(kv.value.decode(), patch.decode("utf-8-sig"), store.budget.pause)
+        except ValueError as error:
+            detail = f"the value of {text_of(key)} is no JSON: {error}"
+            raise Problem(415, "not-json", detail, Code.INVALID_ARGUMENT) from None
+        put = rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value.encode(), ignore_lease=True))
+        unchanged = rpc.Compare(key=key, target=rpc.Compare.MOD, mod_revision=kv.mod_revision)
+        answer = await store.txn(rpc.TxnRequest(compare=[unchanged], success=[put]))
+        if answer.succeeded:
+            return _stored(Stored.of(key, answer.header.revision, created=False))
+    detail = f"others kept changing {text_of(key)} for {PATCH_S:g} s; the patch was not applied"
+    raise Problem(409, "contended", detail, Code.ABORTED)
 
 
 @router.delete("/keys/{key:path}", summary="Delete one key", responses={**_ABSENT, **_CONFLICT})
-async def delete_key(store: Writer, key: KeyOfPath, if_match: IfMatch = None) -> Response:
+async def delete_key(store: Writer, key: KeyOfPath, conditions: Conditional) -> Response:
     delete = rpc.DeleteRangeRequest(key=key)
-    conditions = _conditions(key, if_match, None)
-    if conditions:
-        answer = await guarded(store, conditions, rpc.RequestOp(request_delete_range=delete))
-        deleted, revision = answer.responses[0].response_delete_range.deleted, answer.header.revision
-    else:
+    if conditions == Conditions():
         gone = await store.delete(delete)
         deleted, revision = gone.deleted, gone.header.revision
+    else:
+        answer = await _guarded(store, key, conditions, rpc.RequestOp(request_delete_range=delete))
+        deleted, revision = answer.responses[0].response_delete_range.deleted, answer.header.revision
     if not deleted:
-        raise Failed(Code.NOT_FOUND, f"no key {text_of(key)}")
+        raise _absent(key)
     return JSONResponse(Deleted(deleted=deleted, revision=revision).model_dump(exclude_none=True))
 
 
@@ -205,81 +212,55 @@ async def delete_keys(
     return await deleting.delete_prefix(store, prefix, expect)
 
 
-def merged(target: Any, patch: Any) -> Any:
-    """Merge as defined in RFC 7396, section 2."""
-    if not isinstance(patch, dict):
-        return patch
-    found = dict(target) if isinstance(target, dict) else {}
-    for name, value in patch.items():
-        if value is None:
-            found.pop(name, None)
-        else:
-            found[name] = merged(found.get(name), value)
-    return found
+async def _guarded(store: Store, key: bytes, conditions: Conditions, operation: rpc.RequestOp) -> rpc.TxnResponse:
+    """Run the operation in one transaction with the conditions. Raises Failed if they are false."""
+    read = rpc.RangeRequest(key=key, keys_only=True)
+
+    def compare(result: rpc.Compare.CompareResult.ValueType, revision: int) -> rpc.Compare:
+        return rpc.Compare(key=key, target=rpc.Compare.MOD, result=result, mod_revision=revision)  # 0 if it is absent
+
+    compares = [compare(rpc.Compare.NOT_EQUAL, each) for each in revisions_of(conditions.none_match or ())]
+    if conditions.none_match == ANY:
+        compares.append(compare(rpc.Compare.EQUAL, 0))
+    if conditions.match == ANY:
+        compares.append(compare(rpc.Compare.GREATER, 0))
+    elif conditions.match is not None:
+        revisions = revisions_of(conditions.match)
+        if len(revisions) > 1:  # a transaction has no "or"
+            revisions = [kv.mod_revision for kv in (await store.range(read)).kvs if kv.mod_revision in revisions]
+        compares.append(compare(rpc.Compare.EQUAL, revisions[0] if revisions else -1))
+    answer = await store.txn(
+        rpc.TxnRequest(compare=compares, success=[operation], failure=[rpc.RequestOp(request_range=read)])
+    )
+    if answer.succeeded:
+        return answer
+    if found := answer.responses[0].response_range.kvs:
+        raise precondition_failed(conditions, tag_of(found[0].mod_revision))
+    # RFC 9110, 13.2.1: conditions do not apply to a request that fails without them.
+    raise precondition_failed(conditions, None, exists=False) if operation.HasField("request_put") else _absent(key)
 
 
-async def guarded(store: Store, conditions: list[rpc.Compare], operation: rpc.RequestOp) -> rpc.TxnResponse:
-    """Run the operation if all conditions hold. Raises PreconditionFailed if one does not."""
-    answer = await store.txn(rpc.TxnRequest(compare=conditions, success=[operation]))
-    if not answer.succeeded:
-        raise PreconditionFailed(conditions)
-    return answer
-
-
-class PreconditionFailed(Problem):
-    """If-Match or If-None-Match does not hold."""
-
-    def __init__(self, conditions: list[rpc.Compare]) -> None:
-        wanted = " and ".join(_wanted(condition) for condition in conditions)
-        super().__init__(412, "precondition-failed", f"{wanted}; that does not hold")
+def _absent(key: bytes) -> Failed:
+    return Failed(Code.NOT_FOUND, f"no key {text_of(key)}")
 
 
 async def _present(store: Store, request: rpc.RangeRequest) -> kv_pb2.KeyValue:
     found = await store.range(request)
     if not found.kvs:
-        raise Failed(Code.NOT_FOUND, f"no key {text_of(request.key)}")
+        raise _absent(request.key)
     return found.kvs[0]
 
 
-async def _put(store: Store, conditions: list[rpc.Compare], put: rpc.PutRequest) -> Stored:
-    if conditions:
-        answer = await guarded(store, conditions, rpc.RequestOp(request_put=put))
-        stored, revision = answer.responses[0].response_put, answer.header.revision
-    else:
+async def _put(store: Store, conditions: Conditions, put: rpc.PutRequest) -> Stored:
+    if conditions == Conditions():
         stored = await store.put(put)
         revision = stored.header.revision
+    else:
+        answer = await _guarded(store, put.key, conditions, rpc.RequestOp(request_put=put))
+        stored, revision = answer.responses[0].response_put, answer.header.revision
     return Stored.of(put.key, revision, created=not stored.HasField("prev_kv"))
 
 
 def _stored(stored: Stored) -> Response:
     status = 201 if stored.created else 200
-    return JSONResponse(stored.model_dump(exclude_none=True), status, {"ETag": f'"{stored.mod_revision}"'})
-
-
-def _wanted(condition: rpc.Compare) -> str:
-    if condition.target == rpc.Compare.MOD:
-        return f"If-Match asks that the key was changed last at revision {condition.mod_revision}"
-    if condition.result == rpc.Compare.GREATER:
-        return "If-Match asks that the key exists"
-    return "If-None-Match asks that the key does not exist"
-
-
-def _conditions(key: bytes, if_match: str | None, if_none_match: str | None) -> list[rpc.Compare]:
-    compare = rpc.Compare
-    conditions = []
-    if if_match == "*":
-        conditions.append(compare(key=key, target=compare.VERSION, result=compare.GREATER, version=0))
-    elif if_match is not None:
-        conditions.append(compare(key=key, target=compare.MOD, mod_revision=_revision("If-Match", if_match)))
-    if if_none_match == "*":
-        conditions.append(compare(key=key, target=compare.VERSION, version=0))
-    elif if_none_match is not None:
-        raise Failed(Code.INVALID_ARGUMENT, f"If-None-Match can only be *, not {if_none_match}")
-    return conditions
-
-
-def _revision(header: str, text: str) -> int:
-    digits = text.removeprefix('"').removesuffix('"')
-    if not (digits.isascii() and digits.isdigit() and len(digits) < 19):
-        raise Failed(Code.INVALID_ARGUMENT, f"{header} has to be a revision or *, not {text}")
-    return int(digits)
+    return JSONResponse(stored.model_dump(exclude_none=True), status, {"ETag": tag_of(stored.mod_revision)})

@@ -12,7 +12,6 @@ from pydantic import ConfigDict, Field
 
 from quorate.api.http.rest.leases import in_batches, read_all, visible
 from quorate.api.http.rest.models import PARTIAL, REVISION, Model, Named
-from quorate.api.http.rest.moments import moments_of
 from quorate.api.http.rest.names import Prefix, lease_text, split
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
@@ -87,7 +86,7 @@ async def list_locks(
         leases = await read_all(store, listed.ids)
         names = sorted({name for lease in leases for name in names_of(lease) if name.startswith(prefix)})
         found = await in_batches(partial(_contenders, store), names[:limit])
-        asked = await moments_of(store, {pair.create_revision: pair.key for _, each in found for pair in each.kvs})
+        asked = await store.moments({pair.create_revision: pair.key for _, each in found for pair in each.kvs})
     ttl = {lease.ID: lease.TTL for lease in leases}
     locks = [_lock(name, each, ttl, asked) for name, each in found if each.kvs]
     refused = len(names[:limit]) - len(found)

@@ -2,8 +2,9 @@
 
 import base64
 from datetime import UTC, datetime
-from typing import Any, Final, Self
+from typing import Annotated, Any, Final, Self
 
+from fastapi import Query
 from pydantic import BaseModel, ConfigDict, Field
 
 from quorate.api.http.rest.names import lease_text, split
@@ -27,6 +28,10 @@ CAUSES: Final = {
     Op.LEASE_REVOKE: "lease-revoked",
     Op.LEASE_EXPIRE: "lease-ended",
 }
+
+Who = Annotated[
+    bool, Query(description="Include time, user and cause of changes, if the members record them (--record-changes).")
+]
 
 
 class Model(BaseModel):

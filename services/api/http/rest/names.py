@@ -7,18 +7,34 @@ from urllib.parse import unquote_to_bytes
 from fastapi import Depends, Path, Query, Request
 
 from quorate.api.calls.protocols import Failed
+from quorate.wire import errors
 from quorate.wire.errors import Code
 
-DEEPEST: Final = b"/v1/keys/"
+REVISION_MAX: Final = 2**38  # far beyond any store
+
+
+async def _key_in_query(
+    _text: Annotated[str, Query(alias="key", description="The key, if the path ends before it: `/?key=..`.")] = "",
+) -> None:
+    """Documents the parameter, whose name is taken in `key_of`."""
 
 
 async def key_of(
     request: Request,
+    _documented: Annotated[None, Depends(_key_in_query)],
     key: Annotated[str, Path(description="The key; percent-encoding stands for any byte.", examples=["greeting"])],
 ) -> bytes:
-    """The exact bytes of the key in the path: everything after `/v1/…/`."""
+    """The exact bytes of the key: the path after `/v1/…/`, or else the parameter `key`.
+
+    Browsers and proxies remove `.` and `..` from a path, even if they are encoded. They leave a query alone.
+    """
     raw: bytes = request.scope["raw_path"].partition(b"?")[0]
-    return unquote_to_bytes(raw.split(b"/", 3)[3])
+    in_path, in_query = unquote_to_bytes(raw.split(b"/", 3)[3]), query_bytes(request, "key")
+    if in_path and in_query is not None:
+        raise Failed(Code.INVALID_ARGUMENT, "key: the path names a key too; give only one of them")
+    if found := in_path or in_query:
+        return found
+    raise Failed(errors.EMPTY_KEY.code, errors.EMPTY_KEY.text)
 
 
 KeyOfPath = Annotated[bytes, Depends(key_of)]
@@ -82,7 +98,7 @@ def joined(name: str, text: str | None, encoded: str | None) -> bytes | None:
     invalid.
     """
     if encoded is None:
-        return None if text is None else text.encode(errors="surrogatepass")
+        return None if text is None else text.encode()
     if text is not None:
         raise Failed(Code.INVALID_ARGUMENT, f"{name} and {name}_base64 exclude each other")
     try:
@@ -120,9 +136,11 @@ class Cursor(NamedTuple):
         try:
             revision, length, rest = base64.b64decode(text, b"-_", validate=True).split(b":", 2)
             key = rest[: int(length)]
-            return cls(int(revision), key, rest[len(key) :])
+            if 0 <= int(revision) <= REVISION_MAX:
+                return cls(int(revision), key, rest[len(key) :])
         except ValueError:
-            raise Failed(Code.INVALID_ARGUMENT, "cursor is not the `next` of a page") from None
+            pass
+        raise Failed(Code.INVALID_ARGUMENT, "cursor is not the `next` of a page")
 
 
 def pack_start(start: bytes) -> str | None:

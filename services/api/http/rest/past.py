@@ -4,12 +4,11 @@ Storage knows those of the last few thousand revisions. For older ones, the keys
 and without their values, and counted here.
 """
 
-import asyncio
-from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from quorate.api.calls.protocols import Failed
-from quorate.api.http.rest.store import Store
+from quorate.api.http.rest.budget import json_bytes
+from quorate.api.http.rest.store import Store, common, readable_parts
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -63,7 +62,7 @@ async def _recent_tree(store: Store, question: explore.Tree, revision: int) -> e
             return None
         children += answer.children
         wanted.tree.start, wanted.tree.limit = answer.next, question.limit - len(children)
-        if not answer.next or not wanted.tree.limit:
+        if not answer.next or not wanted.tree.limit or store.budget.has_page:
             answer.ClearField("children")
             answer.children.extend(children)
             return answer
@@ -76,63 +75,29 @@ async def _counted_tree(store: Store, question: explore.Tree, revision: int) -> 
     if revision < rights.compact_revision:
         raise await store.compacted()
     whole = (question.prefix, prefix_end(question.prefix))
-    grants = rights.grants
-    parts = [whole]
-    if grants.enabled and not grants.root:
-        parts = [part for each in grants.readable if (part := _common(whole, (each.key, each.range_end)))]
-        if not parts:
-            raise Failed(errors.PERMISSION_DENIED.code, errors.PERMISSION_DENIED.text)
+    parts = readable_parts(rights.grants, whole)
+    if not parts:
+        refusal = errors.PERMISSION_DENIED if rights.grants.user else errors.USER_EMPTY
+        raise Failed(refusal.code, refusal.text)
     answer = explore.Answer(revision=revision, partial=parts != [whole])
     folders = Folders(question.prefix, question.delimiter, question.limit)
     for first, end in parts:
         request = rpc.RangeRequest(key=first or b"\0", range_end=end, revision=revision, count_only=True)
         answer.total += (await store.range(request)).count
-        rest = _common((first, end), (question.start, OPEN_END))
+        rest = common((first, end), (question.start, OPEN_END))
         if rest is None or answer.next:
             continue
         request = rpc.RangeRequest(key=rest[0] or b"\0", range_end=end, revision=revision, keys_only=True)
-        async with aclosing(_parts(store, request)) as responses:
+        async with aclosing(store.parts(request)) as responses:
             async for response in responses:
-                answer.next = next(
-                    (pair.key for pair in response.kvs if not folders.add(pair.key, pair.mod_revision)), b""
-                )
+                async for pair in store.budget.paced(response.kvs):
+                    known = len(folders.children)
+                    if not folders.add(pair.key, pair.mod_revision):
+                        answer.next = pair.key
+                        break
+                    if len(folders.children) > known:
+                        store.budget.charge(json_bytes(pair.key))
                 if answer.next:
                     break
     answer.children.extend(folders.children)
     return answer
-
-
-def _common(one: tuple[bytes, bytes], other: tuple[bytes, bytes]) -> tuple[bytes, bytes] | None:
-    """The keys in both intervals, None if there are none."""
-    first = max(one[0], other[0])
-    end = min((end for end in (one[1], other[1]) if end != OPEN_END), default=OPEN_END)
-    return (first, end) if end == OPEN_END or first < end else None
-
-
-async def _parts(store: Store, request: rpc.RangeRequest) -> AsyncGenerator[rpc.RangeResponse]:
-    """The parts of a range. The next one is read when the caller asks for it."""
-    waiting: asyncio.Queue[bytes | Failed | None] = asyncio.Queue()
-
-    def respond(response: bytes) -> None:
-        stream.pause()
-        waiting.put_nowait(response)
-
-    def done(code: int, message: str) -> None:
-        waiting.put_nowait(Failed(code, message) if code else None)
-
-    stream = store.services.calls.stream("/etcdserverpb.KV/RangeStream", store.metadata, respond, done)
-    is_over = False
-    try:
-        stream.send(request.SerializeToString())
-        while True:
-            part = await waiting.get()
-            if not isinstance(part, bytes):
-                is_over = True
-                if part is not None:
-                    raise part
-                return
-            yield rpc.RangeStreamResponse.FromString(part).range_response
-            stream.resume()
-    finally:
-        if not is_over:
-            stream.cancel()

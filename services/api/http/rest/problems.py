@@ -12,8 +12,7 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.responses import Response
 
 from quorate.api.calls.protocols import Failed
-from quorate.api.http.asgi import BodyTooLarge
-from quorate.wire.errors import CATALOGUE, Code, http_status
+from quorate.wire.errors import CATALOGUE, USER_EMPTY, Code, http_status
 
 TYPE: Final = "tag:quorate,2026:"  # RFC 4151: a name that needs no server
 MEDIA_TYPE: Final = "application/problem+json"
@@ -30,6 +29,13 @@ class Problem(Failed):
         self.facts = facts
 
 
+def kind_of(error: Failed) -> str:
+    """The name of an error's kind."""
+    if isinstance(error, Problem):
+        return error.kind
+    return _KINDS.get(error.message) or Code(error.code).name.lower().replace("_", "-")
+
+
 def answer(request: Request, error: Exception) -> Response:
     """The response for an error. Raises exceptions that are not errors of a request."""
     facts: dict[str, Any] = {}
@@ -38,9 +44,9 @@ def answer(request: Request, error: Exception) -> Response:
             code, text, status, kind, facts = error.code, error.message, error.status, error.kind, error.facts
         case Failed():
             code, text, status = error.code, error.message, http_status(error.code)
-            kind = _KINDS.get(text) or Code(code).name.lower().replace("_", "-")
-        case BodyTooLarge():
-            code, text, status, kind = Code.RESOURCE_EXHAUSTED, f"value is too large: {error}", 413, "value-too-large"
+            kind = kind_of(error)
+            if text == USER_EMPTY.text:  # etcd's error for a call without a login
+                status = 401
         case RequestValidationError():
             first = error.errors()[0]
             where = ".".join(map(str, first["loc"][1:]))
@@ -62,7 +68,9 @@ def answer(request: Request, error: Exception) -> Response:
     # Clients that accept RFC 9457's media type get it. All others get plain JSON, which older programs expect.
     wants_problem = MEDIA_TYPE in request.headers.get("accept", "")
     headers = {"Cache-Control": "no-store"}
-    if code == Code.UNAUTHENTICATED:
-        headers["WWW-Authenticate"] = text
+    if status == 401:
+        headers["WWW-Authenticate"] = text if code == Code.UNAUTHENTICATED else "Bearer"
+    if status == 429:
+        headers["Retry-After"] = "1"
     content = json.dumps(body, ensure_ascii=False).encode(errors="replace")
     return Response(content, status, headers, MEDIA_TYPE if wants_problem else "application/json")

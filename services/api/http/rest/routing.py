@@ -1,51 +1,208 @@
-"""Common behaviour of the routes below /v1: errors, unknown parameters, and JSON that `curl -d` labels as a form."""
+"""The rules of all routes below /v1, so that no route has to remember them.
 
+`Requests` runs before routing: it opens the budget, serves HEAD, and keeps encoded characters out of the route's way.
+`TypedRoute` runs around each route: it checks parameters, the body, and conditional headers.
+"""
+
+import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, Final
+from typing import Annotated, Any, Final
+from urllib.parse import quote, unquote, unquote_to_bytes
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Header, Request
 from fastapi.dependencies.models import Dependant
 from fastapi.responses import Response
 from fastapi.routing import APIRoute
 
 from quorate.api.calls.protocols import Failed
+from quorate.api.http import json_text
+from quorate.api.http.asgi import App, BodyTooLarge, Disconnected, Message, Receive, Scope, Send, read_body
+from quorate.api.http.conditions import ANY, WEAK, Conditions
 from quorate.api.http.gateway_answers import FAILURE
-from quorate.api.http.rest.models import Problem
+from quorate.api.http.origins import GUARDED
+from quorate.api.http.rest import models
+from quorate.api.http.rest.budget import Budget, Memory
+from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.store import Services
 from quorate.wire.errors import Code
 
-FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": Problem, "description": FAILURE}}
+FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
 FORM: Final = b"application/x-www-form-urlencoded"  # the content type that `curl -d` sends
+ITEMS_MIN: Final = 10_000  # of a JSON body; more if --max-txn-ops needs them
+ITEMS_PER_OPERATION: Final = 16  # a condition and an operation in each branch
+PIECE_BYTES: Final = 256 * 1024  # of an answer; its memory counts until the client has read the last piece but one
+PIECE_S: Final = 60.0
+
+
+class Requests:
+    """ASGI middleware for the requests below /v1."""
+
+    def __init__(self, app: App, value_bytes_max: int) -> None:
+        self._app = app
+        self._memory = Memory(value_bytes_max)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http" or not scope["path"].startswith(GUARDED):
+            await self._app(scope, receive, send)
+            return
+        budget = Budget(self._memory)
+        is_head = scope["method"] == "HEAD"  # the HTTP server leaves out the body
+        # Routes match the encoded path: `%2F` separates nothing there, and a line feed ends no pattern.
+        segments = scope["raw_path"].partition(b"?")[0].split(b"/")
+        routed = {
+            **scope,
+            "method": "GET" if is_head else scope["method"],
+            "path": "/".join(quote(unquote_to_bytes(segment), safe="") for segment in segments),
+            "state": {**scope.get("state", {}), "budget": budget, "is_head": is_head},
+        }
+
+        async def send_in_pieces(message: Message) -> None:
+            body = message.get("body", b"")
+            if len(body) <= PIECE_BYTES or is_head:
+                await send(message)
+                return
+            budget.hold(max(budget.held_bytes, len(body)))
+            for start in range(0, len(body), PIECE_BYTES):
+                has_more = message.get("more_body", False) or start + PIECE_BYTES < len(body)
+                try:
+                    async with asyncio.timeout(PIECE_S):
+                        await send({**message, "body": body[start : start + PIECE_BYTES], "more_body": has_more})
+                except TimeoutError:
+                    raise Disconnected from None
+
+        try:
+            await self._app(routed, receive, send_in_pieces)
+        finally:
+            budget.renew()
+
+
+async def _conditions(
+    request: Request,
+    _match: Annotated[
+        str | None, Header(alias="If-Match", description='Only if the key has one of these ETags: `"7"`. `*`: any.')
+    ] = None,
+    _none_match: Annotated[
+        str | None, Header(alias="If-None-Match", description="Only if it has none of these. `*`: only if it is new.")
+    ] = None,
+) -> Conditions:
+    return Conditions.of(request.headers.raw)
+
+
+Conditional = Annotated[Conditions, Depends(_conditions)]  # for a write that checks them itself, atomically
+
+
+def precondition_failed(conditions: Conditions, tag: str | None, exists: bool = True) -> Problem:
+    """The error for conditions that are false for a resource with this tag."""
+    if not exists:
+        reason = "If-Match asks that the key exists"
+    elif conditions.fails_match(tag):
+        tags = sorted(conditions.match or ())
+        weak = ", and a weak tag never matches: remove W/" if any(each.startswith(WEAK) for each in tags) else ""
+        reason = f"If-Match asks for the ETag {' or '.join(tags)}, but there is {tag or 'none'}{weak}"
+    elif conditions.none_match == ANY:
+        reason = "If-None-Match asks that the key does not exist"
+    else:
+        reason = f"If-None-Match asks for another ETag than {tag}"
+    return Problem(412, "precondition-failed", f"{reason}; that does not hold")
 
 
 class TypedRoute(APIRoute):
-    """Reads the body of `curl -d '{…}'` as JSON. Browsers must send the right type, so that they ask for permission
-    first (CORS). Refuses unknown parameters: without a misspelled `prefix`, a request would be for every key.
-    """
+    """A route with the common rules."""
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         answer = super().get_route_handler()
-        known = _parameters(self.dependant)
+        dependants = _dependants(self.dependant)
+        known = [field.alias for each in dependants for field in each.query_params]
+        is_conditional = any(each.call is _conditions for each in dependants)
 
         async def handle(request: Request) -> Response:
-            for name in request.query_params:
-                if name not in known and not name.startswith("_"):  # _=TIME is how pages circumvent caches
-                    there_are = f"there are {', '.join(known)}" if known else "there is none"
-                    raise Failed(Code.INVALID_ARGUMENT, f"{name}: no parameter of this request; {there_are}")
-            headers = request.scope["headers"]
-            if (b"content-type", FORM) in headers and not any(name == b"origin" for name, _ in headers):
-                kept = [header for header in headers if header[0] != b"content-type"]
-                request = Request(
-                    {**request.scope, "headers": [*kept, (b"content-type", b"application/json")]}, request.receive
-                )
-            return await answer(request)
+            _check_parameters(request, known)
+            conditions = Conditions.of(request.headers.raw)
+            request.scope["path_params"] = {name: unquote(value) for name, value in request.path_params.items()}
+            if request.method == "GET":
+                return _selected(conditions, await answer(request))
+            if not is_conditional:
+                _check_untagged(conditions, request.method)
+            return await answer(await _with_body(request, is_json=self.body_field is not None))
 
         return handle
 
 
-def _parameters(dependant: Dependant) -> list[str]:
-    """The query parameters of a route and of what it depends on."""
-    inner = [name for one in dependant.dependencies for name in _parameters(one)]
-    return [*(field.alias for field in dependant.query_params), *inner]
+def _dependants(dependant: Dependant) -> list[Dependant]:
+    """A route and all that it depends on."""
+    return [dependant, *(inner for each in dependant.dependencies for inner in _dependants(each))]
+
+
+def _check_parameters(request: Request, known: list[str]) -> None:
+    """Reject unknown parameters: without a misspelled `prefix`, a request would be for every key."""
+    for name in request.query_params:
+        if name not in known and not name.startswith("_"):  # _=TIME is how pages circumvent caches
+            there_are = f"there are {', '.join(known)}" if known else "there is none"
+            raise Failed(Code.INVALID_ARGUMENT, f"{name}: no parameter of this request; {there_are}")
+
+
+def _selected(conditions: Conditions, response: Response) -> Response:
+    """The answer to a read under these conditions."""
+    tag = response.headers.get("etag")
+    if response.status_code != 200:
+        return response
+    if conditions.fails_match(tag):
+        raise precondition_failed(conditions, tag)
+    if conditions.fails_none_match(tag):
+        kept = {name: response.headers[name] for name in ("etag", "cache-control") if name in response.headers}
+        return Response(status_code=304, headers=kept)
+    return response
+
+
+def _check_untagged(conditions: Conditions, method: str) -> None:
+    """Stop a write to a resource without ETags unless its conditions are sure to hold.
+
+    A DELETE of a missing resource fails by itself, so it may have `If-Match: *`.
+    """
+    fails_match = conditions.fails_match(None) if method == "DELETE" else conditions.match is not None
+    if fails_match or conditions.fails_none_match(None):
+        detail = "only single keys have an ETag: nothing was changed; send this request without the condition"
+        raise Problem(412, "precondition-failed", detail)
+
+
+async def _with_body(request: Request, is_json: bool) -> Request:
+    """Read and check the body. Returns a request from which the route reads it again.
+
+    The body of `curl -d '{…}'` is JSON. Browsers must send the right type, so that they ask for permission first.
+    """
+    services: Services = request.app.state.services
+    budget: Budget = request.state.budget
+
+    async def receive() -> Message:
+        message = await request.receive()
+        budget.charge(len(message.get("body", b"")))
+        return message
+
+    try:
+        body = await read_body(receive, services.value_bytes_max)
+    except BodyTooLarge:
+        detail = f"value is too large: a body may have {services.value_bytes_max} bytes (see --max-request-bytes)"
+        raise Problem(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
+    if is_json and body:
+        check_json(body, services)
+    headers = request.scope["headers"]
+    if (b"content-type", FORM) in headers and "origin" not in request.headers:
+        headers = [(b"content-type", b"application/json"), *(each for each in headers if each[0] != b"content-type")]
+
+    async def replay() -> Message:
+        return {"type": "http.request", "body": body}
+
+    return Request({**request.scope, "headers": headers}, replay)
+
+
+def check_json(body: bytes, services: Services) -> None:
+    """Raise Problem unless the body is JSON within the limits."""
+    try:
+        json_text.check(body, max(ITEMS_MIN, ITEMS_PER_OPERATION * services.txn_ops_max))
+    except json_text.TooComplex as error:
+        raise Problem(413, "too-complex", f"the JSON has {error}", Code.RESOURCE_EXHAUSTED) from None
+    except ValueError as error:
+        raise Problem(400, "bad-parameter", f"the body is no JSON: {error}", Code.INVALID_ARGUMENT) from None
 
 
 def api_router(tag: str, prefix: str = "") -> APIRouter:

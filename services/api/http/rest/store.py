@@ -1,28 +1,40 @@
 """Calls of the routes below /v1 to etcd's API and to the explorer, with the identity of the request's caller."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+import time
+from collections import defaultdict
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated, Final, Protocol, TypeVar
+from typing import Annotated, Any, Final, Protocol, TypeVar
 
 from fastapi import Depends, Request
 from google.protobuf.message import Message
 
 from quorate.api.calls.exploring import Way
-from quorate.api.calls.protocols import Calls, Failed, Metadata, call
+from quorate.api.calls.protocols import Calls, Certified, Failed, Metadata, call
 from quorate.api.http.gateway import metadata_of
 from quorate.api.http.node_view import NodeView
+from quorate.api.http.origins import certified_name
+from quorate.api.http.rest.budget import PAGE_BYTES, REST_S_MAX, Budget, acquire, json_bytes, too_much
+from quorate.api.http.rest.models import moment
 from quorate.api.http.rest.problems import Problem
 from quorate.node.settings.config import Config
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import Code
+from quorate.wire.ranges import OPEN_END
 
 A = TypeVar("A", bound=Message)
-HEAVY_WAIT_S: Final = 2.0  # wait for the running request of the same kind, then answer 429
+MOMENTS_AT_ONCE: Final = 100  # changes in one question to storage, which looks up each within microseconds
+PAIR_BYTES: Final = 128  # of a pair in JSON, without its key and value
+# The turn of each kind of question. A worker has one question of each turn in storage at a time. Kinds that are not
+# listed run on storage's main thread, and share the turn LOOP.
+TURNS: Final = {"history": "history", "differences": "changes", "find_values": "scan", "usage": "scan", "hot": "scan"}
+LOOP: Final = "loop"
+RESUMABLE: Final = frozenset({"past_tree", "usage"})  # their routes handle an interrupted answer
 TXN_BYTES_MAX: Final = 1_000_000  # of values in one transaction: below etcd's limit of a request
 
 
@@ -59,14 +71,19 @@ class Services:
     v2_is_open: Callable[[], Awaitable[bool]] | None = None  # whether guests may write below /v2; None without /v2
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a search through the keys, in memory
     summing: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a request that reads the whole database
+    turns: defaultdict[str, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
 
 
 class Store:
-    """Calls with the metadata of one HTTP request. Each raises Failed on an error."""
+    """Calls with the identity and the budget of one HTTP request. Each raises Failed on an error."""
 
     def __init__(self, services: Services, request: Request) -> None:
         self.services = services
         self.metadata, self.deadline_s = metadata_of(request.headers.raw)
+        if name := certified_name(request.scope):
+            self.metadata = Certified(self.metadata, name)
+        self.budget: Budget = request.state.budget
+        self._is_reading = request.method == "GET"
         self._is_browser = "origin" in request.headers  # sent with every request that may change something
 
     def check_writing(self) -> None:
@@ -76,11 +93,70 @@ class Store:
             raise Problem(403, "read-only", detail, Code.PERMISSION_DENIED)
 
     async def call(self, method: str, request: Message, answer: type[A]) -> A:
-        """One unary call, such as `KV/Put`."""
+        """One unary call, such as `KV/Put`. The budget never rejects the answer to a write, which is made by then."""
         body = request.SerializeToString()
-        return answer.FromString(
-            await call(self.services.calls, f"/etcdserverpb.{method}", body, self.metadata, self.deadline_s)
-        )
+        found = await call(self.services.calls, f"/etcdserverpb.{method}", body, self.metadata, self.deadline_s)
+        self.budget.note_wait()
+        if self._is_reading:
+            self.budget.charge(json_bytes(found))
+        return answer.FromString(found)
+
+    async def parts(self, request: rpc.RangeRequest) -> AsyncGenerator[rpc.RangeResponse]:
+        """The parts of a range. The next one is read when the caller asks for it; the last one has the count."""
+        waiting: asyncio.Queue[bytes | Failed | None] = asyncio.Queue()
+
+        def respond(response: bytes) -> None:
+            stream.pause()
+            waiting.put_nowait(response)
+
+        def done(code: int, message: str) -> None:
+            waiting.put_nowait(Failed(code, message) if code else None)
+
+        method = "/etcdserverpb.KV/RangeStream"
+        stream = self.services.calls.stream(method, self.metadata, respond, done, self.deadline_s)
+        try:
+            stream.send(request.SerializeToString())
+            while isinstance(part := await waiting.get(), bytes):
+                self.budget.note_wait()
+                self.budget.charge(len(part))
+                yield rpc.RangeStreamResponse.FromString(part).range_response
+                self.budget.hold(self.budget.held_bytes - len(part))
+                stream.resume()
+        finally:
+            stream.cancel()
+        if part is not None:
+            raise part
+
+    async def page(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
+        """A range that ends at its limit or after PAGE_BYTES. Use it if the keys may be many."""
+        try:
+            return await self._page(request)
+        except Failed as failed:
+            if request.revision or failed.message != errors.COMPACTED.text:
+                raise
+        return await self._page(request)  # a compaction came between two parts
+
+    async def _page(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
+        counting = rpc.RangeRequest()
+        counting.CopyFrom(request)
+        counting.count_only = True
+        page = await self.range(counting)
+        wanted = rpc.RangeRequest()
+        wanted.CopyFrom(request)
+        wanted.revision, wanted.serializable = request.revision or page.header.revision, True
+        room = PAGE_BYTES
+        async with aclosing(self.parts(wanted)) as parts:
+            async for part in parts:
+                async for pair in self.budget.paced(part.kvs):
+                    size = PAIR_BYTES + json_bytes(pair.key) + json_bytes(pair.value)
+                    self.budget.charge(size)
+                    page.kvs.append(pair)
+                    if (room := room - size) <= 0:
+                        break
+                if room <= 0:
+                    break
+        page.more = len(page.kvs) < page.count
+        return page
 
     async def range(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
         return await self.call("KV/Range", request, rpc.RangeResponse)
@@ -94,11 +170,38 @@ class Store:
     async def txn(self, request: rpc.TxnRequest) -> rpc.TxnResponse:
         return await self.call("KV/Txn", request, rpc.TxnResponse)
 
+    async def _explore_in_turn(self, question: explore.Question, name: str, way: Way) -> explore.Answer:
+        """The turn lasts until storage has answered, even if the client leaves. Storage's main thread then gets as much
+        time for other work as the question took.
+        """
+        explorer, turn = self.services.explorer, self.services.turns[name]
+        if way == "current":  # waits for the quorum before it occupies the turn
+            await explorer.ask(explore.Question(rights=explore.Rights()), self.metadata, self.deadline_s)
+        await acquire(turn)
+        began = time.monotonic()
+
+        def release(asked: asyncio.Future[explore.Answer]) -> None:
+            if not asked.cancelled():
+                asked.exception()  # nobody else retrieves it if the client has left
+            rest_s = min(time.monotonic() - began, REST_S_MAX) if name == LOOP else 0
+            asked.get_loop().call_later(rest_s, turn.release)
+
+        asked = asyncio.ensure_future(explorer.ask(question, self.metadata, None, "local" if way == "current" else way))
+        asked.add_done_callback(release)
+        try:
+            return await asyncio.wait_for(asyncio.shield(asked), self.deadline_s)
+        except TimeoutError:
+            raise Failed(errors.CONTEXT_DEADLINE_EXCEEDED.code, errors.CONTEXT_DEADLINE_EXCEEDED.text) from None
+
     async def explore(self, way: Way = "current", **kind: Message) -> explore.Answer:
         """One query to the explorer, named by its kind."""
         question = explore.Question(**kind)  # type: ignore[arg-type]  # one of its fields
+        (name,) = kind
         try:
-            answer = await self.services.explorer.ask(question, self.metadata, self.deadline_s, way)
+            if name in ("rights", "moments"):
+                answer = await self.services.explorer.ask(question, self.metadata, self.deadline_s, way)
+            else:
+                answer = await self._explore_in_turn(question, TURNS.get(name, LOOP), way)
         except Failed as failed:
             if failed.message == errors.UNKNOWN_METHOD.text:
                 detail = (
@@ -109,10 +212,24 @@ class Store:
             if failed.message == errors.COMPACTED.text:
                 raise await self.compacted() from None
             raise
-        if answer.interrupted and kind.keys() & {"differences", "hot"}:  # a part of these would be misleading
-            detail = "the answer needs too much time or disk space: ask for fewer revisions or a longer prefix"
-            raise Problem(503, "too-much", detail, Code.UNAVAILABLE)
+        if answer.interrupted and (answer.failed or name not in RESUMABLE):
+            raise too_much("the time or the disk space that storage has for one question")
+        self.budget.note_wait()
+        self.budget.charge(json_bytes(answer.SerializeToString()))
         return answer
+
+    async def moments(self, changed: Mapping[int, bytes]) -> dict[int, dict[str, Any]]:
+        """The fields `time`, `user` and `cause` by revision. `changed` has a key that each revision changed."""
+        changes = [explore.Change(key=key, revision=revision) for revision, key in changed.items()]
+        found: dict[int, dict[str, Any]] = {}
+        for start in range(0, len(changes), MOMENTS_AT_ONCE):
+            question = explore.Moments(changes=changes[start : start + MOMENTS_AT_ONCE])
+            try:
+                answer = await self.explore("local", moments=question)
+            except Failed:  # an older storage process, or a token that has expired since a watch began
+                return found
+            found |= {version.revision: moment(version) for version in answer.versions}
+        return found
 
     async def compacted(self) -> Problem:
         """The error for a request whose revision was compacted."""
@@ -124,16 +241,25 @@ class Store:
     @asynccontextmanager
     async def alone(self, turn: asyncio.Lock) -> AsyncIterator[None]:
         """Run one request of a kind at a time in each api process. Others wait briefly and then get status 429."""
-        try:
-            async with asyncio.timeout(HEAVY_WAIT_S):
-                await turn.acquire()
-        except TimeoutError:
-            detail = "another question of this kind is still running here: ask again in a moment"
-            raise Problem(429, "busy", detail, Code.RESOURCE_EXHAUSTED) from None
+        await acquire(turn)
         try:
             yield
         finally:
             turn.release()
+
+
+def readable_parts(grants: explore.Grants, whole: tuple[bytes, bytes]) -> list[tuple[bytes, bytes]]:
+    """The parts of an interval that the holder of these grants may read, in order."""
+    if not grants.enabled or grants.root:
+        return [whole]
+    return [part for each in grants.readable if (part := common(whole, (each.key, each.range_end)))]
+
+
+def common(one: tuple[bytes, bytes], other: tuple[bytes, bytes]) -> tuple[bytes, bytes] | None:
+    """The keys in both intervals, None if there are none."""
+    first = max(one[0], other[0])
+    end = min((end for end in (one[1], other[1]) if end != OPEN_END), default=OPEN_END)
+    return (first, end) if end == OPEN_END or first < end else None
 
 
 async def _store(request: Request) -> Store:

@@ -10,15 +10,18 @@ from typing import Any, Final, Literal, Self
 from pydantic import Field, model_validator
 
 from quorate.api.calls.protocols import Failed
+from quorate.api.http.rest.budget import MIB, PAGE_BYTES
 from quorate.api.http.rest.models import REVISION, Model, Pair
 from quorate.api.http.rest.names import joined, lease_id
+from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Writer
+from quorate.api.http.rest.store import Store, Writer
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.errors import Code
 from quorate.wire.ranges import prefix_end
 
 LEASE: Final = "^[0-9a-fA-F]{1,16}$"
+GETS_MAX: Final = 2  # single keys that fit into the budget whatever their values are
 _RESULTS: Final = {
     "=": rpc.Compare.EQUAL,
     "!=": rpc.Compare.NOT_EQUAL,
@@ -51,6 +54,8 @@ class Condition(Model):
     def _is_one(self) -> Self:
         if sum(getattr(self, name) is not None for name in _TARGETS) != 1:
             raise ValueError(f"give exactly one of {', '.join(_TARGETS)}")
+        if self.exists is not None and self.op not in ("=", "!="):
+            raise ValueError("exists is compared with = or !=")
         return self
 
     def compare(self) -> rpc.Compare:
@@ -94,6 +99,8 @@ class Operation(Model):
             raise ValueError(f"give exactly one of {', '.join(_OPERATIONS)}")
         if self.put is None and (self.value is not None or self.value_base64 is not None):
             raise ValueError("only put has a value")
+        if self.put is not None and self.value is None and self.value_base64 is None:
+            raise ValueError('put needs value or value_base64; an empty value is ""')
         return self
 
     def request(self) -> rpc.RequestOp:
@@ -147,15 +154,29 @@ class Outcome(Model):
 
 @router.post("/txn", summary="Compare and change several keys at once", response_model_exclude_none=True)
 async def transact(store: Writer, wanted: Transaction) -> Outcome:
-    answer = await store.txn(
-        rpc.TxnRequest(
-            compare=[condition.compare() for condition in wanted.conditions],
-            success=[operation.request() for operation in wanted.then],
-            failure=[operation.request() for operation in wanted.otherwise],
-        )
+    request = rpc.TxnRequest(
+        compare=[condition.compare() for condition in wanted.conditions],
+        success=[operation.request() for operation in wanted.then],
+        failure=[operation.request() for operation in wanted.otherwise],
     )
+    for branch in (request.success, request.failure):
+        await _measure(store, [each.request_range for each in branch if each.HasField("request_range")])
+    answer = await store.txn(request)
     results = [_result(response) for response in answer.responses]
     return Outcome(succeeded=answer.succeeded, revision=answer.header.revision, results=results)
+
+
+async def _measure(store: Store, reads: list[rpc.RangeRequest]) -> None:
+    """Raise Problem if the reads of a branch find more than a page. Afterwards it would be too late: storage runs a
+    transaction in one piece, and its writes are made.
+    """
+    if len(reads) > store.services.txn_ops_max or (len(reads) <= GETS_MAX and not any(r.range_end for r in reads)):
+        return
+    before = store.budget.held_bytes
+    for read in reads:
+        if store.budget.held_bytes - before > PAGE_BYTES or (await store.page(read)).more:
+            detail = f"a transaction may read {PAGE_BYTES // MIB} MiB: list more with GET /v1/keys; nothing was changed"
+            raise Problem(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
 
 
 def _result(response: rpc.ResponseOp) -> Result:

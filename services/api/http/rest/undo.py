@@ -1,28 +1,37 @@
 """/v1/undo: restores earlier values of keys, unless they were changed since.
 
 The changes to make are the reversed difference between two revisions. They are written in transactions that compare
-each key with the state in that difference, so that no concurrent change is lost.
+each key with the state in that difference, so that no concurrent change is lost. The values are read for one
+transaction at a time.
 """
 
 import asyncio
+from bisect import bisect_right
 from typing import Final, Self
 
 from pydantic import Field, model_validator
 
 from quorate.api.calls.protocols import Failed
-from quorate.api.http.rest.models import Difference, Model, Named, Problem
+from quorate.api.http.rest.budget import PAGE_BYTES, json_bytes
+from quorate.api.http.rest.models import PARTIAL, Difference, Model, Named, Problem
 from quorate.api.http.rest.names import joined, split, text_of
 from quorate.api.http.rest.problems import Problem as Refusal
+from quorate.api.http.rest.problems import kind_of
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, Store
 from quorate.proto import explore_pb2 as explore
+from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire.errors import Code
+from quorate.wire import errors
+from quorate.wire.errors import Code, http_status
+from quorate.wire.ranges import OPEN_END
 
 KEYS_MAX: Final = 10_000  # restored by one request
-MEBIBYTES_MAX: Final = 256  # of their old and new values, which are in memory together
+MEBIBYTES_MAX: Final = 256  # of their old and new values
 
 router = api_router("Explore")
+
+Batch = list[explore.Difference]
 
 
 class Undo(Model):
@@ -39,6 +48,9 @@ class Undo(Model):
     prefix: str | None = Field(default=None, description="All keys with this prefix; an empty text means all keys.")
     prefix_base64: str | None = Field(default=None, description="The prefix in base64, if it is not text.")
     dry_run: bool = Field(default=False, description="Change nothing; only report what would be restored.")
+    previewed: int | None = Field(
+        default=None, ge=1, le=2**38, description="`revision` of the dry run: fail with 409 if that is outdated."
+    )
 
     @model_validator(mode="after")
     def _is_one(self) -> Self:
@@ -61,11 +73,13 @@ class Undone(Model):
     """The result of an undo."""
 
     restored: int = Field(description="Number of restored keys; with dry_run, of keys to restore.")
-    revision: int = Field(description="Revision of the store afterwards.")
+    revision: int = Field(description="Revision of the store afterwards; with dry_run, the value for `previewed`.")
     differences: list[Difference] | None = Field(
         default=None, description="With dry_run: each key with its present and its restored version."
     )
     left_out: list[LeftOut] = Field(description="Keys that were not restored, with the reason.")
+    partial: bool = Field(description=PARTIAL)
+    values_cut: bool | None = Field(default=None, description="With dry_run: later versions lack their `value`.")
 
 
 @router.post(
@@ -78,74 +92,137 @@ async def undo(store: Reader, wanted: Undo) -> Undone:
     if not wanted.dry_run:
         store.check_writing()
     since = wanted.to if wanted.to is not None else (wanted.revision or 2) - 1
-    found, revision = await _changes(store, wanted, since)
-    left_out, pending = [], []
-    for each in found:
+    found, revision, partial = await _changes(store, wanted, since)
+    undone = Undone(restored=0, revision=revision, left_out=[], partial=partial)
+    pending = []
+    async for each in store.budget.paced(found):
         if each.before.lease or each.after.lease:
-            left_out.append(LeftOut(**split("key", each.key), reason="leased"))
+            undone.left_out.append(LeftOut(**split("key", each.key), reason="leased"))
         else:
             pending.append(each)
+    undone.restored = len(pending)
+    batches = _batches(pending, store.services.txn_ops_max)
     if wanted.dry_run:
-        differences = [Difference.of(_reversed(each), with_values=True) for each in pending]
-        return Undone(restored=len(pending), revision=revision, differences=differences, left_out=left_out)
-    if wanted.revision is not None and (newer := await _changed_since(store, pending, wanted.revision)):
-        raise _refused(newer, 0)
+        await _preview(store, batches, since, undone)
+        return undone
+    if partial and wanted.revision is not None and wanted.previewed is None:
+        detail = "this revision also changed keys that you may not read: send `previewed` to undo only your part of it"
+        raise Refusal(403, "partial", detail, Code.PERMISSION_DENIED, partial=True)
+    await _check(store, wanted, batches, revision)
     # An undo that has begun is finished, even if its client disconnects. Its comparisons protect newer writes.
-    revision = await asyncio.shield(_restore(store, pending, revision))
-    return Undone(restored=len(pending), revision=revision, left_out=left_out)
+    undone.revision = await asyncio.shield(_restore(store, batches, since, revision))
+    return undone
 
 
-async def _restore(store: Store, pending: list[explore.Difference], revision: int) -> int:
-    """Restore the keys. Returns the revision afterwards, which is `revision` if there are none."""
-    restored = 0
-    for batch in _batches(pending, store.services.txn_ops_max):
-        answer = await store.txn(_restoring(batch))
-        if not answer.succeeded:
-            raise _refused([each.key for each in batch], restored)
-        restored += len(batch)
-        revision = answer.header.revision
-    return revision
-
-
-async def _changes(store: Store, wanted: Undo, since: int) -> tuple[list[explore.Difference], int]:
-    """The changes to undo, with their values, and the revision at which they were read."""
+async def _changes(store: Store, wanted: Undo, since: int) -> tuple[Batch, int, bool]:
+    """The changes to undo, without values; the revision at which they were read; whether some may be hidden."""
     key = joined("key", wanted.key, wanted.key_base64)
     prefix = joined("prefix", wanted.prefix, wanted.prefix_base64)
     if key is not None and prefix is not None:
         raise Failed(Code.INVALID_ARGUMENT, "key and prefix exclude each other")
     question = explore.Differences(
-        key=key or prefix or b"", prefix=key is None, since=since, until=wanted.revision or 0, values=True
+        key=key or prefix or b"", prefix=key is None, since=since, until=wanted.revision or 0
     )
-    found: list[explore.Difference] = []
-    size = 0
+    found: Batch = []
+    size, partial = 0, False
     while True:
         answer = await store.explore(differences=question)
         found += answer.differences
+        partial |= answer.partial
         question.until = question.until or answer.revision
-        size += answer.ByteSize()
+        size += sum(each.before.size + each.after.size for each in answer.differences)
         if len(found) > KEYS_MAX or size > MEBIBYTES_MAX << 20:
             detail = f"more than {KEYS_MAX} keys or {MEBIBYTES_MAX} MiB differ: restore a longer prefix"
             raise Refusal(400, "too-many-keys", detail, Code.INVALID_ARGUMENT)
         if not answer.next:
-            return found, question.until
+            break
         question.start = answer.next
+    if partial and found and wanted.revision is not None:  # a version has the number of keys in its revision
+        history = await store.explore(history=explore.History(key=found[0].key, below=wanted.revision + 1, limit=1))
+        partial = not history.versions or history.versions[0].changes > len(found)
+    return found, question.until, partial
 
 
-async def _changed_since(store: Store, changes: list[explore.Difference], revision: int) -> list[bytes]:
-    """The keys that were changed again after the revision."""
-    newer = []
-    for each in changes:
-        answer = await store.explore(history=explore.History(key=each.key, limit=1))
-        if answer.versions and answer.versions[0].revision != revision:
-            newer.append(each.key)
-    return newer
+async def _preview(store: Store, batches: list[Batch], since: int, undone: Undone) -> None:
+    """Add the differences to the answer, with a page of values."""
+    undone.differences = []
+    room = PAGE_BYTES
+    for batch in batches:
+        has_values = room > 0
+        if has_values:
+            old, new = await _read(store, batch, since), await _read(store, batch, undone.revision)
+            size = sum(json_bytes(pair.value) for pair in (*old, *new))
+            store.budget.charge(size)
+            room -= size
+        else:
+            undone.values_cut = True
+        async for position, each in store.budget.paced(enumerate(batch)):
+            turned = _reversed(each)
+            if has_values:
+                turned.after.value = old[position].value
+                if turned.HasField("before"):
+                    turned.before.value = new[position].value
+            undone.differences.append(Difference.of(turned, has_values))
 
 
-def _batches(changes: list[explore.Difference], size: int) -> list[list[explore.Difference]]:
-    batches: list[list[explore.Difference]] = []
+async def _check(store: Store, wanted: Undo, batches: list[Batch], revision: int) -> None:
+    """Raise Failed for all that would stop the undo halfway, as far as it is known before."""
+    pending = [each for batch in batches for each in batch]
+    if wanted.to is not None and wanted.previewed is not None:
+        if wanted.previewed > revision:
+            raise Failed(errors.FUTURE_REV.code, errors.FUTURE_REV.text)
+        if newer := [each.key for each in pending if each.after.revision > wanted.previewed]:
+            raise _refused(newer, 0)
+    if len(batches) < 2:  # one transaction is whole by itself
+        return
+    grants = (await store.explore(rights=explore.Rights())).grants
+    firsts = [each.key for each in grants.writable]
+    async for each in store.budget.paced(() if grants.root else pending):
+        position = bisect_right(firsts, each.key)
+        if not position or OPEN_END != grants.writable[position - 1].range_end <= each.key:
+            raise Failed(errors.PERMISSION_DENIED.code, errors.PERMISSION_DENIED.text)
+    if newer := [key for batch in batches for key in await _changed(store, batch)]:
+        raise _refused(newer, 0)
+
+
+async def _restore(store: Store, batches: list[Batch], since: int, revision: int) -> int:
+    """Restore the keys. Returns the revision afterwards, which is `revision` if there are none."""
+    restored = 0
+    for batch in batches:
+        try:
+            answer = await store.txn(_restoring(batch, await _read(store, batch, since)))
+            newer = [] if answer.succeeded else await _changed(store, batch)
+        except Failed as failed:
+            if not restored:
+                raise
+            detail = f"{failed.message}; at least {restored} keys were put back before that"
+            facts = {"partial": True, "restored": restored}
+            raise Refusal(http_status(failed.code), kind_of(failed), detail, failed.code, **facts) from None
+        if not answer.succeeded:
+            raise _refused(newer or [each.key for each in batch], restored)
+        restored += len(batch)
+        revision = answer.header.revision
+    return revision
+
+
+async def _read(store: Store, batch: Batch, revision: int, keys_only: bool = False) -> list[kv_pb2.KeyValue]:
+    """The pair of each key at a revision; an empty one for an absent key."""
+    reads = [rpc.RangeRequest(key=each.key, revision=revision, keys_only=keys_only) for each in batch]
+    answer = await store.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_range=read) for read in reads]))
+    return [next(iter(each.response_range.kvs), kv_pb2.KeyValue()) for each in answer.responses]
+
+
+async def _changed(store: Store, batch: Batch) -> list[bytes]:
+    """The keys that are no longer as their difference left them."""
+    pairs = zip(batch, await _read(store, batch, 0, keys_only=True), strict=True)
+    return [each.key for each, now in pairs if now.mod_revision != (0 if each.after.deleted else each.after.revision)]
+
+
+def _batches(changes: Batch, size: int) -> list[Batch]:
+    batches: list[Batch] = []
     room = 0
     for each in changes:
-        cost = each.before.size + 2 * len(each.key)  # the key is compared and written
+        cost = max(each.before.size, each.after.size) + 2 * len(each.key)  # the key is compared and written
         if not batches or len(batches[-1]) >= size or room < cost:
             batches.append([])
             room = TXN_BYTES_MAX
@@ -154,16 +231,16 @@ def _batches(changes: list[explore.Difference], size: int) -> list[list[explore.
     return batches
 
 
-def _restoring(batch: list[explore.Difference]) -> rpc.TxnRequest:
+def _restoring(batch: Batch, old: list[kv_pb2.KeyValue]) -> rpc.TxnRequest:
     txn = rpc.TxnRequest()
-    for each in batch:
+    for each, pair in zip(batch, old, strict=True):
         if each.after.deleted:
             txn.compare.add(key=each.key, target=rpc.Compare.VERSION, version=0)
         else:
             txn.compare.add(key=each.key, target=rpc.Compare.MOD, mod_revision=each.after.revision)
         operation = txn.success.add()
         if each.HasField("before"):
-            operation.request_put.key, operation.request_put.value = each.key, each.before.value
+            operation.request_put.key, operation.request_put.value = each.key, pair.value
         else:
             operation.request_delete_range.key = each.key
     return txn
@@ -186,4 +263,4 @@ def _refused(keys: list[bytes], restored: int) -> Refusal:
     done = f"{restored} other keys were put back before that" if restored else "nothing was put back"
     detail = f"changed since by somebody else: {shown}; {done}"
     changed = [split("key", key) for key in keys[:100]]
-    return Refusal(409, "changed-since", detail, Code.ABORTED, changed=changed, restored=restored)
+    return Refusal(409, "changed-since", detail, Code.ABORTED, changed=changed, restored=restored, partial=restored > 0)

@@ -14,12 +14,13 @@ from fastapi.responses import JSONResponse, Response, StreamingResponse
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest import models
-from quorate.api.http.rest.following import Watcher, ended
-from quorate.api.http.rest.moments import Who, moments_of
+from quorate.api.http.rest.budget import json_bytes
+from quorate.api.http.rest.following import ended, watching
+from quorate.api.http.rest.models import Who
 from quorate.api.http.rest.names import Prefix, lease_text, query_bytes, split
 from quorate.api.http.rest.problems import TYPE, Problem
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store
+from quorate.api.http.rest.store import PAIR_BYTES, Reader, Store, readable_parts
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -29,6 +30,7 @@ from quorate.wire.ranges import prefix_end
 PROGRESS_S: Final = 15.0  # interval of progress events, which keep a connection alive and `since` current
 ANSWER_S: Final = 5.0  # for the answer to a progress request
 PAGE: Final = 500
+RANGES_MAX: Final = 64  # separate ranges that one request follows, each with its own watcher
 SSE: Final = "text/event-stream"
 LINES: Final = "application/x-ndjson"
 
@@ -80,35 +82,41 @@ async def watch(
 ) -> Response:
     """Each event has a `type`: `put`, `delete`, `progress` (all changes up to `revision` were sent) or `problem`.
 
-    `end` marks the last change of a revision. To continue, set `since` to this revision.
+    `end` marks the last change of a revision. To continue, set `since` to this revision. A caller who may read
+    only some keys below the prefix gets their changes, and `partial`.
     """
     if last_event_id is not None:
         if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) < 13):
             raise Failed(Code.INVALID_ARGUMENT, "Last-Event-ID has to be a revision")
         since, initial = int(last_event_id), False
     only = query_bytes(request, "key")
-    first, end = (only, b"") if only else (prefix or b"\0", prefix_end(prefix))
-    following = Following(store, first, end, previous, values, who)
-    if since is not None:
-        await _check_compaction(store, since)
+    if only == b"":
+        raise Failed(Code.INVALID_ARGUMENT, "key is empty: name a key, or leave it out to follow all keys")
+    whole = (only, b"") if only else (prefix or b"\0", prefix_end(prefix))
+    ranges = await _readable(store, whole, since)
+    following = Following(store, ranges, ranges != [whole], previous, values, who)
     accept = request.headers.get("accept", "")
+    if request.state.is_head:
+        return StreamingResponse((), media_type=next((t for t in (SSE, LINES) if t in accept), "application/json"))
     if SSE in accept:
         return await _streamed(following, since, initial, SSE, _sse)
     if LINES in accept:
         return await _streamed(following, since, initial, LINES, _line)
     events, revision = await following.once(since, initial, wait)
-    return JSONResponse({"revision": revision, "events": events}, headers={"Cache-Control": "no-store"})
+    return JSONResponse(
+        {"revision": revision, "events": events, **following.marks}, headers={"Cache-Control": "no-store"}
+    )
 
 
 class Following:
-    """The changes of a range of keys for one client."""
+    """The changes of some ranges of keys for one client."""
 
     def __init__(
-        self, store: Store, key: bytes, range_end: bytes, previous: bool, values: bool, who: bool = False
+        self, store: Store, ranges: list[tuple[bytes, bytes]], partial: bool, previous: bool, values: bool, who: bool
     ) -> None:
+        self.marks = {"partial": True} if partial else {}
         self._store = store
-        self._key = key
-        self._range_end = range_end
+        self._ranges = ranges
         self._previous = previous
         self._values = values
         self._who = who
@@ -120,24 +128,26 @@ class Following:
         is_welcome = False
         if initial:
             async for event in self._present():
+                self._store.budget.renew()
                 if not is_welcome:
                     yield HELLO
                     is_welcome = True
                 since = event["revision"] if event["type"] == "progress" else since
                 yield event
-        async with Watcher(self._store, self._request(since)) as watcher:
+        async with watching(self._store, self._requests(since)) as watcher:
             if not is_welcome:
                 yield HELLO
             if since is None:  # else a client that is disconnected before the first change could not resume
-                yield {"type": "progress", "revision": watcher.since}
+                yield self._progress(watcher.since)
             while True:
+                self._store.budget.renew()
                 response = await watcher.next(PROGRESS_S)
                 if response is None:
                     watcher.ask_progress()
                     response = await watcher.next(ANSWER_S)
                     if response is None:
                         continue
-                for event in await self._told(response):
+                async for event in self._store.budget.paced(await self._events(response)):
                     yield event
 
     async def once(self, since: int | None, initial: bool, wait_s: float) -> tuple[list[Event], int]:
@@ -145,7 +155,7 @@ class Following:
         if initial:
             found = [event async for event in self._present()]
             return found[:-1], found[-1]["revision"]
-        async with Watcher(self._store, self._request(since)) as watcher:
+        async with watching(self._store, self._requests(since)) as watcher:
             ends_at = time.monotonic() + wait_s
             while True:
                 response = await watcher.next(max(0.0, ends_at - time.monotonic()))
@@ -154,62 +164,73 @@ class Following:
                     response = await watcher.next(ANSWER_S)
                     if response is None:
                         return [], watcher.since
-                events = await self._told(response)
+                events = await self._events(response, is_page=True)
                 changes = [event for event in events if event["type"] != "progress"]
                 if changes:
                     return changes, changes[-1]["revision"]
                 if events:
                     return [], events[-1]["revision"]
 
-    def _request(self, since: int | None) -> rpc.WatchCreateRequest:
-        return rpc.WatchCreateRequest(
-            key=self._key,
-            range_end=self._range_end,
-            start_revision=0 if since is None else since + 1,
-            prev_kv=self._previous,
-        )
+    def _requests(self, since: int | None) -> list[rpc.WatchCreateRequest]:
+        start = 0 if since is None else since + 1
+        return [
+            rpc.WatchCreateRequest(key=key, range_end=end, start_revision=start, prev_kv=self._previous)
+            for key, end in self._ranges
+        ]
+
+    def _progress(self, revision: int) -> Event:
+        return {"type": "progress", "revision": revision, **self.marks}
 
     async def _present(self) -> AsyncIterator[Event]:
         """All present keys, then a progress event with their revision."""
-        request = rpc.RangeRequest(key=self._key, range_end=self._range_end, limit=PAGE)
-        while True:
-            page = await self._store.range(request)
-            request.revision = request.revision or page.header.revision
-            events = [{**self._change("put", kv), "initial": True} for kv in page.kvs]
-            if self._who:
+        request = rpc.RangeRequest(limit=PAGE)
+        for request.key, request.range_end in self._ranges:
+            while True:
+                page = await self._store.page(request)
+                request.revision = request.revision or page.header.revision
+                pairs = self._store.budget.paced(page.kvs)
+                events = [{**self._change("put", kv), "initial": True} async for kv in pairs]
                 await self._add_moments(events, page.kvs)
-            for event in events:
-                yield event
-            if not page.more:
-                break
-            request.key = page.kvs[-1].key + b"\0"
-        yield {"type": "progress", "revision": request.revision}
+                for event in events:
+                    yield event
+                if not page.more:
+                    break
+                request.key = page.kvs[-1].key + b"\0"
+        yield self._progress(request.revision)
 
-    async def _told(self, response: rpc.WatchResponse) -> list[Event]:
+    async def _events(self, response: rpc.WatchResponse, is_page: bool = False) -> list[Event]:
+        """The events of a response. A page ends with the revision that fills it."""
         if response.canceled:
             raise ended(response)
         if response.created:
             return []
         if not response.events:
-            return [{"type": "progress", "revision": response.header.revision}]
+            return [self._progress(response.header.revision)]
+        budget = self._store.budget
+        budget.note_wait()
         events = []
-        for position, event in enumerate(response.events, 1):
-            told = self._change("delete" if event.type == kv_pb2.Event.DELETE else "put", event.kv)
+        async for position, event in budget.paced(enumerate(response.events, 1)):
+            change = self._change("delete" if event.type == kv_pb2.Event.DELETE else "put", event.kv)
             if event.HasField("prev_kv"):
-                told["before"] = {"mod_revision": event.prev_kv.mod_revision, **self._value(event.prev_kv)}
+                change["before"] = {"mod_revision": event.prev_kv.mod_revision, **self._value(event.prev_kv)}
+            events.append(change)
+            if is_page:
+                values = event.kv.value + event.prev_kv.value if self._values else b""
+                budget.charge(PAIR_BYTES + json_bytes(event.kv.key + values))
             following = response.events[position].kv.mod_revision if position < len(response.events) else 0
             if following != event.kv.mod_revision:
-                told["end"] = True
-            events.append(told)
-        if self._who:
-            await self._add_moments(events, (event.kv for event in response.events))
+                change["end"] = True
+                if is_page and budget.has_page:
+                    break
+        await self._add_moments(events, (event.kv for event in response.events[: len(events)]))
         return events
 
     async def _add_moments(self, events: list[Event], pairs: Iterable[kv_pb2.KeyValue]) -> None:
-        """Add time, user and cause to the events of these pairs."""
-        found = await moments_of(self._store, {kv.mod_revision: kv.key for kv in pairs})
-        for event in events:
-            event |= found.get(event["revision"], {})
+        """Add time, user and cause to the events of these pairs, if the client wants them."""
+        if self._who:
+            found = await self._store.moments({kv.mod_revision: kv.key for kv in pairs})
+            for event in events:
+                event |= found.get(event["revision"], {})
 
     def _change(self, kind: str, kv: kv_pb2.KeyValue) -> Event:
         event: Event = {"type": kind, "revision": kv.mod_revision, **split("key", kv.key)}
@@ -223,13 +244,19 @@ class Following:
         return {"size": len(kv.value), **(split("value", kv.value) if self._values else {})}
 
 
-async def _check_compaction(store: Store, since: int) -> None:
+async def _readable(store: Store, whole: tuple[bytes, bytes], since: int | None) -> list[tuple[bytes, bytes]]:
+    """The ranges to watch for this caller. Each watcher's permission is checked again when it is created."""
     try:
-        answer = await store.explore(rights=explore.Rights())
-    except Problem:  # an older storage process: the watch itself will report it
-        return
-    if since + 1 < answer.compact_revision:
+        answer = await store.explore("local" if since is None else "current", rights=explore.Rights())
+    except Problem:  # an older storage process
+        return [whole]
+    if since is not None and since + 1 < answer.compact_revision:
         raise await store.compacted()
+    parts = readable_parts(answer.grants, whole) if whole[1] else []
+    if len(parts) > RANGES_MAX:
+        detail = f"you may read {len(parts)} separate ranges here, a watch follows {RANGES_MAX}: use a longer prefix"
+        raise Problem(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
+    return parts or [whole]
 
 
 async def _streamed(following: Following, since: int | None, initial: bool, media_type: str, write: Any) -> Response:
