@@ -6,11 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.db.database import read_blobs
-from quorate.storage.db.timed_queries import time_limited
-from quorate.storage.explore.dispatch import View, end_of
+from quorate.storage.db.timed_queries import VISIBLE, time_limited
+from quorate.storage.explore.dispatch import Room, View, end_of
 from quorate.storage.explore.key_history import fill
 from quorate.storage.explore.moment_answers import fill_moment
-from quorate.storage.explore.search import key_condition
 from quorate.storage.mvcc import moments
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     from quorate.storage.reads.questions import Deferred
 
 KEYS_MAX: Final = 1000  # keys in one answer
-BYTES_MAX: Final = 8 * 1024 * 1024  # bytes of values in one answer
+BYTES_MAX: Final = 8 * 1024 * 1024  # bytes of versions read for one answer
 
 # For each changed key: its first and last record between the revisions, and the record before the first.
 _CHANGED: Final = """
@@ -52,21 +51,18 @@ class Differences:
     def read(self) -> bytes:
         """The Answer. A key that was created and deleted in between does not differ."""
         question, answer = self._question, self._answer
-        limit = min(question.limit or KEYS_MAX, KEYS_MAX)
-        where, keys = key_condition(self._view)
+        room = Room(question.limit, KEYS_MAX)
         bounds = (self.revision + 1 << MAIN_SHIFT, self._last + 1 << MAIN_SHIFT)
         size = 0
-        with time_limited(self._path, answer) as connection:
+        with time_limited(self._path, answer, self._view.parts) as connection:
             moment_at = moments.lookup(connection)
-            rows = connection.execute(_CHANGED.format(where=where), (*bounds, *keys, limit + 1)).fetchall()
-            if len(rows) > limit:
-                answer.next = rows.pop()[0]
-            for key, before, after in rows:
-                if size > BYTES_MAX:
+            for key, before, after in connection.execute(_CHANGED.format(where=VISIBLE), (*bounds, room.items + 1)):
+                if room.is_used_up or size > BYTES_MAX:
                     answer.next = key
                     break
                 wanted = [record for record in (before, after) if record and not record & 1]
                 if not wanted:
+                    room.use(0)
                     continue
                 blobs = read_blobs(connection, wanted)
                 size += sum(map(len, blobs.values()))
@@ -79,6 +75,7 @@ class Differences:
                 else:
                     difference.after.revision, difference.after.deleted = after >> MAIN_SHIFT, True
                 fill_moment(difference.after, moment_at(difference.after.revision))
+                room.use(len(key) + len(difference.before.value) + len(difference.after.value))
         return answer.SerializeToString()
 
 

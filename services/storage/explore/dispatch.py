@@ -3,14 +3,24 @@
 A question sees exactly the keys that its caller may read. Answers from memory have a limited size and are given at
 once. api asks again for the rest, so that other work runs in between. Questions that need the disk run on a reader
 thread, inside SQLite and with a time limit, so that they delay no writer.
+
+A question changes nothing. So a fault in answering it ends only the question, unless the database is at fault.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+import sqlite3
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
+from google.protobuf.message import DecodeError
+
+from quorate.node import logs
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
+from quorate.storage.db.database import DiskFull
+from quorate.storage.db.schema import DamagedDatabase
+from quorate.storage.reads.scans import Body, Task
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE, UNJUDGED, Caller
@@ -23,6 +33,28 @@ if TYPE_CHECKING:
 
 Interval = tuple[bytes, bytes | None]  # first key, first key beyond it or None
 EVERYTHING: Final = IntervalSet([(b"", OPEN_END)])
+ANSWER_BYTES: Final = 1024 * 1024  # of keys and values; the item that exceeds them is the last one of an answer
+_QUERY_FAULTS: Final = (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_TOOBIG, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_RANGE)
+
+T = TypeVar("T")
+
+
+class Room:
+    """The number of items and bytes that still fit into an answer."""
+
+    def __init__(self, wanted: int, items_max: int) -> None:
+        """`wanted` is the question's limit, 0 for none."""
+        self.items = min(wanted, items_max) if wanted > 0 else items_max
+        self._bytes = ANSWER_BYTES
+
+    @property
+    def is_used_up(self) -> bool:
+        return self.items <= 0 or self._bytes <= 0
+
+    def use(self, size: int) -> None:
+        """Count an item of this many bytes."""
+        self.items -= 1
+        self._bytes -= size
 
 
 class View(NamedTuple):
@@ -49,10 +81,17 @@ class Explorer:
 
     def ask(self, identity: bytes, body: bytes) -> bytes | Deferred:
         """Answer one question of this caller."""
+        question = explore.Question.FromString(body)
+        answer = _contained(lambda: self._answer(identity, question))
+        if not isinstance(answer, bytes):
+            work = answer.work
+            answer.work = (Task if isinstance(work, Task) else _Read)(work.revision, lambda: _contained(work.read))
+        return answer
+
+    def _answer(self, identity: bytes, question: explore.Question) -> bytes | Deferred:
         # Only members that are explored load these.
         from quorate.storage.explore import differences, key_history, moment_answers, past_tree, search, tree, usage
 
-        question = explore.Question.FromString(body)
         if question.HasField("rights") and not identity and self._applier.auth.enabled:
             return explore.Answer(grants=explore.Grants(enabled=True)).SerializeToString()  # no name, no permissions
         rights = self._rights(identity)
@@ -106,6 +145,28 @@ class Explorer:
         store = self._applier.store
         answer = explore.Answer(revision=store.revision, compact_revision=store.compact_revision, grants=grants)
         return answer.SerializeToString()
+
+
+class _Read:
+    """Work that does not wait for tasks."""
+
+    def __init__(self, revision: int, read: Callable[[], Body]) -> None:
+        self.revision = revision
+        self.read = read
+
+
+def _contained(work: Callable[[], T]) -> T | bytes:
+    """The result of the work, or an Answer marked `failed`."""
+    try:
+        return work()
+    except (CallFailed, DiskFull, DamagedDatabase, DecodeError, UnicodeDecodeError, OSError):
+        raise
+    except Exception as error:  # a user's question must not end the process that all writes depend on
+        code = getattr(error, "sqlite_errorcode", None)
+        if code is not None and code & 0xFF not in _QUERY_FAULTS:
+            raise
+        logs.named("storage").error("a question failed", error=repr(error))
+        return explore.Answer(failed=True, interrupted=True).SerializeToString()
 
 
 def end_of(prefix: bytes) -> bytes | None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.db import schema
 from quorate.storage.db.database import checked
 from quorate.storage.db.records import parsed
-from quorate.storage.explore.dispatch import View
+from quorate.storage.db.timed_queries import time_limited
+from quorate.storage.explore.dispatch import Room, View
 from quorate.storage.explore.moment_answers import fill_moment
 from quorate.storage.mvcc import moments
 from quorate.wire.messages import MAIN_SHIFT
@@ -47,26 +47,24 @@ class KeyHistory:
     def read(self) -> bytes:
         """The Answer."""
         question, answer = self._question, self._answer
-        limit = min(question.limit or VERSIONS_MAX, VERSIONS_MAX)
-        below = question.below or answer.revision + 1
+        room = Room(question.limit, VERSIONS_MAX)
+        below = question.below if 0 < question.below <= answer.revision else answer.revision + 1
         size = 0
-        connection = schema.open_reader(self._path)
-        try:
+        with time_limited(self._path, answer) as connection:
             moment_at = moments.lookup(connection)
             rows = connection.execute(_WALK, (self._newest, below << MAIN_SHIFT))
             for record, _, _, blob in checked(rows):
-                if len(answer.versions) >= limit or size > BYTES_MAX:
+                if room.is_used_up or size > BYTES_MAX:
                     answer.next = b"%d" % answer.versions[-1].revision
                     break
                 size += len(blob)
                 version = answer.versions.add()
                 fill(version, record, blob, question.values)
+                room.use(len(version.value))
                 fill_moment(version, moment_at(version.revision))
                 main = record >> MAIN_SHIFT << MAIN_SHIFT
                 (version.changes,) = connection.execute(_CHANGES, (main, main + (1 << MAIN_SHIFT))).fetchone()
             rows.close()
-        finally:
-            connection.close()
         return answer.SerializeToString()
 
 

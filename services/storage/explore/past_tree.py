@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from sortedcontainers import SortedList
 
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.explore.dispatch import Interval, View, end_of
+from quorate.storage.explore.dispatch import Interval, Room, View, end_of
 from quorate.storage.explore.tree import CHILDREN_MAX, add_folder, end_position, joined
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -80,12 +80,12 @@ def answer(store: Store, readable: IntervalSet, question: explore.PastTree) -> b
         found.interrupted = True
         return found.SerializeToString()
     keys = Keys(store, revision)
-    limit = min(tree.limit or CHILDREN_MAX, CHILDREN_MAX)
+    room = Room(tree.limit, CHILDREN_MAX)
     for first, end in view.parts:
         found.total += keys.count(first, end)
         if found.next or (tree.start and end is not None and end <= tree.start):
             continue
-        _walk(keys, (max(first, tree.start), end), tree, found, limit)
+        _walk(keys, (max(first, tree.start), end), tree, found, room)
     return found.SerializeToString()
 
 
@@ -97,13 +97,14 @@ def _is_too_old(store: Store, revision: int) -> bool:
     return bool(store.database.connection.execute(beyond, (revision + 1 << MAIN_SHIFT, CHANGES_MAX)).fetchall())
 
 
-def _walk(keys: Keys, part: Interval, tree: explore.Tree, found: explore.Answer, limit: int) -> None:
+def _walk(keys: Keys, part: Interval, tree: explore.Tree, found: explore.Answer, room: Room) -> None:
     """Add the children of a part."""
     begin, end = part
     while (nearest := keys.first(begin, end)) is not None:
-        if len(found.children) >= limit:
+        if room.is_used_up:
             found.next = nearest
             return
+        room.use(len(nearest))
         cut = nearest.find(tree.delimiter, len(tree.prefix)) if tree.delimiter else -1
         if cut < 0:
             found.children.add(path=nearest, keys=1, mod_revision=keys.record(nearest) >> MAIN_SHIFT)

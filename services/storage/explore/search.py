@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import sqlite3
-from contextlib import closing
-from itertools import islice
+from bisect import bisect_right
+from itertools import accumulate, islice
 from typing import TYPE_CHECKING, Final
 
 from google.protobuf.message import DecodeError
@@ -12,8 +12,8 @@ from google.protobuf.message import DecodeError
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.db import schema
 from quorate.storage.db.records import parsed
-from quorate.storage.db.timed_queries import deadline
-from quorate.storage.explore.dispatch import View, end_of
+from quorate.storage.db.timed_queries import QUICK_MS, VISIBLE, deadline, time_limited
+from quorate.storage.explore.dispatch import Room, View, end_of
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 from quorate.wire.ranges import OPEN_END
@@ -23,51 +23,64 @@ if TYPE_CHECKING:
     from quorate.storage.mvcc.kvstore import Store
     from quorate.storage.reads.questions import Deferred
 
-SLICE_KEYS: Final = 8000  # half a millisecond of the main thread
+SLICE_KEYS: Final = 4000  # divided by the number of words, as are the bytes: under a millisecond of the main thread
+SLICE_BYTES: Final = 256 * 1024
 HITS_MAX: Final = 1000
 PIECE_RECORDS: Final = 2000  # of a search in values, between two checks of the clock
-_LOWEST: Final = "SELECT id FROM history WHERE id < ? ORDER BY id DESC LIMIT 1 OFFSET ?"
+PIECE_BYTES: Final = 4 * 1024 * 1024
+_PIECE: Final = """
+SELECT coalesce(min(id), 0), count(*), total(size)
+FROM (SELECT id, length(kv) AS size FROM history WHERE id < ? ORDER BY id DESC LIMIT ?)
+"""
 _CANDIDATES: Final = (
     "SELECT id, key, kv FROM history WHERE id >= ? AND id < ? AND id & 1 = 0 AND {where} ORDER BY id DESC"
 )
 
 
 def answer(store: Store, readable: IntervalSet, question: explore.Find) -> bytes:
-    """The keys among the next SLICE_KEYS that contain every word. Case matters only if a word has a capital letter."""
+    """The keys of the next slice that contain every word. Case matters only if a word has a capital letter."""
     view = View.of(readable, question.prefix, end_of(question.prefix))
     found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
-    limit = min(question.limit or HITS_MAX, HITS_MAX)
+    room = Room(question.limit, HITS_MAX)
     words = list(question.words)
-    folds = all(word == word.lower() for word in words)
-    newest = store.index.newest
-    for first, end in view.parts:
-        begin = max(first, question.start)
-        if end is not None and end <= begin:
-            continue
-        room = SLICE_KEYS - found.searched
-        slice_ = list(islice(store.index.live_keys(begin, OPEN_END if end is None else end), room))
-        hits = _hits(slice_, words, folds)[: limit - len(found.children)]
-        for key in hits:
-            found.children.add(path=key, keys=1, mod_revision=newest[key] >> MAIN_SHIFT)
-        if len(found.children) >= limit:
-            found.searched += slice_.index(hits[-1]) + 1
-            found.next = hits[-1] + b"\0"
-            break
-        found.searched += len(slice_)
-        if found.searched >= SLICE_KEYS:
-            found.next = slice_[-1] + b"\0"
+    keys, is_last = _slice(store, view, question.start, max(1, len(words)))
+    found.searched = len(keys)
+    found.next = b"" if is_last else keys[-1] + b"\0"
+    for position in _hits(keys, words):
+        key = keys[position]
+        found.children.add(path=key, keys=1, mod_revision=store.index.newest[key] >> MAIN_SHIFT)
+        room.use(len(key))
+        if room.is_used_up:
+            found.searched, found.next = position + 1, key + b"\0"
             break
     return found.SerializeToString()
 
 
-def _hits(keys: list[bytes], words: list[bytes], folds: bool) -> list[bytes]:
-    """The keys that contain every word. Most slices have none, which a single search in all their keys shows."""
+def _slice(store: Store, view: View, start: bytes, passes: int) -> tuple[list[bytes], bool]:
+    """The keys from `start` on that can be searched so many times in one slice, and whether they are the last ones."""
+    wanted = max(1, SLICE_KEYS // passes)
+    keys: list[bytes] = []
+    for first, end in view.parts:
+        if len(keys) < wanted and (end is None or start < end):
+            live = store.index.live_keys(max(first, start), OPEN_END if end is None else end)
+            keys += islice(live, wanted - len(keys))
+    fitting = max(1, bisect_right(list(accumulate(map(len, keys))), SLICE_BYTES // passes))
+    return keys[:fitting], len(keys) < wanted and len(keys) <= fitting
+
+
+def _hits(keys: list[bytes], words: list[bytes]) -> list[int]:
+    """The positions of the keys that contain every word. Most slices have none, which a single search shows."""
+    folds = all(word == word.lower() for word in words)
     everything = b"\n".join(keys)
     if folds:
         everything = everything.lower()
     if not all(word in everything for word in words):
         return []
-    return [key for key in keys if all(word in (key.lower() if folds else key) for word in words)]
+    texts = list(map(bytes.lower, keys)) if folds else keys
+    positions = list(range(len(keys)))
+    for word in words:
+        positions = [position for position in positions if word in texts[position]]
+    return positions
 
 
 def search_values(store: Store, readable: IntervalSet, question: explore.FindValues) -> Deferred:
@@ -82,32 +95,42 @@ def search_values(store: Store, readable: IntervalSet, question: explore.FindVal
     newest = store.index.newest
     first_below = question.below or (store.revision + 1 << MAIN_SHIFT)
     found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
-    limit = min(question.limit or HITS_MAX, HITS_MAX)
-    where, keys = key_condition(view)
+    room = Room(question.limit, HITS_MAX)
     words = list(question.words)
     # SQLite finds candidates: it also sees the end of the key and the revisions, which precede the value.
-    statement = _CANDIDATES.format(where=where + " AND instr(substr(kv, length(key)), ?)" * len(words))
+    statement = _CANDIDATES.format(where=VISIBLE + " AND instr(substr(kv, length(key)), ?)" * len(words))
 
     def search_piece(connection: sqlite3.Connection, below: int) -> int:
         """Returns the last record that was searched, 0 at the end."""
-        (lowest,) = connection.execute(_LOWEST, (below, PIECE_RECORDS - 1)).fetchone() or (0,)
-        for record, key, blob in connection.execute(statement, (lowest, below, *keys, *words)):
+        lowest = _piece_start(connection, below)
+        for record, key, blob in connection.execute(statement, (lowest, below, *words)):
             if newest.get(key) == record and _has_words(blob, words):
                 found.children.add(path=key, keys=1, mod_revision=record >> MAIN_SHIFT)
-                if len(found.children) >= limit:
+                room.use(len(key))
+                if room.is_used_up:
                     return int(record)
-        return int(lowest)
+        return lowest
 
     def work() -> bytes:
         ends_at = deadline(question.time_ms)
-        with closing(schema.open_reader(store.database.path)) as connection:
+        with time_limited(store.database.path, found, view.parts, question.time_ms + QUICK_MS) as connection:
             below = search_piece(connection, first_below)
-            while below and len(found.children) < limit and system.clock.monotonic() < ends_at:
+            while below and not room.is_used_up and system.clock.monotonic() < ends_at:
                 below = search_piece(connection, below)
-        found.next = b"%d" % below if below else b""
+            found.next = b"%d" % below if below else b""
         return found.SerializeToString()
 
     return Deferred(Task(max(0, store.compact_revision), work))
+
+
+def _piece_start(connection: sqlite3.Connection, below: int) -> int:
+    """The first record of the piece that ends before this one; 0 if the piece reaches the oldest record."""
+    wanted = PIECE_RECORDS
+    while True:
+        lowest, count, size = connection.execute(_PIECE, (below, wanted)).fetchone()
+        if size <= PIECE_BYTES or count == 1:
+            return int(lowest) if count == wanted else 0
+        wanted = max(1, min(count // 2, int(count * PIECE_BYTES / size)))
 
 
 def _has_words(blob: bytes, words: list[bytes]) -> bool:
@@ -122,12 +145,3 @@ def _count(store: Store, view: View) -> int:
     """The number of keys that a view shows."""
     spans = (store.index.span(first, OPEN_END if end is None else end) for first, end in view.parts)
     return sum(high - low for low, high in spans)
-
-
-def key_condition(view: View) -> tuple[str, list[bytes]]:
-    """The SQL condition for the keys that a view shows, and its parameters."""
-    conditions, keys = [], []
-    for first, end in view.parts:
-        conditions.append("key >= ?" if end is None else "key >= ? AND key < ?")
-        keys += [first] if end is None else [first, end]
-    return f"({' OR '.join(conditions)})", keys

@@ -5,10 +5,11 @@ The index is sorted, so a folder costs two bisections however many keys it holds
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from typing import TYPE_CHECKING, Final
 
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.explore.dispatch import Interval, View, end_of
+from quorate.storage.explore.dispatch import Interval, Room, View, end_of
 from quorate.wire.messages import MAIN_SHIFT
 
 if TYPE_CHECKING:
@@ -17,7 +18,8 @@ if TYPE_CHECKING:
     from quorate.storage.auth.permissions import IntervalSet
     from quorate.storage.mvcc.kvstore import Store
 
-CHILDREN_MAX: Final = 250  # in one answer: about a millisecond of the main thread
+CHILDREN_MAX: Final = 100  # in one answer: about a millisecond of the main thread
+JOINED_BYTES_MAX: Final = 4096  # of a folder that is merged with its subfolders
 
 
 def answer(store: Store, readable: IntervalSet, question: explore.Tree) -> bytes:
@@ -26,19 +28,17 @@ def answer(store: Store, readable: IntervalSet, question: explore.Tree) -> bytes
     found = explore.Answer(
         revision=store.revision, compact_revision=store.compact_revision, partial=view.is_partial, total=0
     )
-    limit = min(question.limit or CHILDREN_MAX, CHILDREN_MAX)
+    room = Room(question.limit, CHILDREN_MAX)
     for first, end in view.parts:
         last = end_position(store.index.live, end)
         found.total += max(0, last - store.index.live.bisect_left(first))
-        if question.start and end is not None and end <= question.start:
-            continue
-        if _walk(store, (max(first, question.start), end), question, found, limit):
-            break
+        if not found.next and (end is None or question.start < end):
+            _walk(store, (max(first, question.start), end), question, found, room)
     return found.SerializeToString()
 
 
-def _walk(store: Store, part: Interval, question: explore.Tree, found: explore.Answer, limit: int) -> bool:
-    """Add the children of a part. True if some did not fit."""
+def _walk(store: Store, part: Interval, question: explore.Tree, found: explore.Answer, room: Room) -> None:
+    """Add the children of a part."""
     index = store.index
     key, end = part
     sets = [index.live, index.dead] if question.deleted else [index.live]
@@ -46,10 +46,11 @@ def _walk(store: Store, part: Interval, question: explore.Tree, found: explore.A
         starts = [keys.bisect_left(key) for keys in sets]
         nearest = min((keys[at] for keys, at in zip(sets, starts, strict=True) if at < len(keys)), default=None)
         if nearest is None or (end is not None and nearest >= end):
-            return False
-        if len(found.children) >= limit:
+            return
+        if room.is_used_up:
             found.next = nearest
-            return True
+            return
+        room.use(len(nearest))
         cut = nearest.find(question.delimiter, len(question.prefix)) if question.delimiter else -1
         if cut < 0:
             record = index.newest[nearest]
@@ -71,7 +72,7 @@ def _walk(store: Store, part: Interval, question: explore.Tree, found: explore.A
         ]
         add_folder(found, folder, joined(ends, folder, question.delimiter), counts)
         if beyond is None:
-            return False
+            return
         key = beyond
 
 
@@ -91,8 +92,8 @@ def joined(ends: list[bytes], folder: bytes, delimiter: bytes) -> bytes:
     """The deepest folder that contains all keys between these. It saves users from opening folders with a single
     subfolder.
     """
-    low, high = min(ends), max(ends)
-    same = next((at for at, (one, other) in enumerate(zip(low, high, strict=False)) if one != other), len(low))
+    low, high = min(ends)[:JOINED_BYTES_MAX], max(ends)
+    same = bisect_left(range(len(low)), True, key=lambda at: not high.startswith(low[: at + 1]))
     common = low[:same]
     cut = common.rfind(delimiter) + len(delimiter)
     return common[:cut] if cut > len(folder) else folder

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import sqlite3
-from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.db import schema
-from quorate.storage.db.timed_queries import deadline, time_limited
-from quorate.storage.explore.dispatch import View, end_of
-from quorate.storage.explore.search import key_condition
+from quorate.storage.db.timed_queries import TIME_MS_MAX, VISIBLE, deadline, time_limited
+from quorate.storage.explore.dispatch import Room, View, end_of
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -81,15 +78,14 @@ def answer(
     if place in kept:
         return kept[place][1]
     found = explore.Answer(revision=store.revision, compact_revision=store.compact_revision, partial=view.is_partial)
-    where, keys = named_condition(view)
     end = store.revision + 1 << MAIN_SHIFT
-    values = {**keys, "delimiter": question.delimiter, "skip": len(question.prefix) + 1, "end": end}
+    values: dict[str, object] = {"delimiter": question.delimiter, "skip": len(question.prefix) + 1, "end": end}
 
     def work() -> bytes:
         began, ends_at = system.clock.monotonic(), deadline(question.time_ms)
-        with closing(schema.open_reader(store.database.path)) as connection:
-            connection.execute("PRAGMA temp_store = MEMORY")  # people ask this when the disk is full
-            found.interrupted = not _sum_up(connection, _PIECE.format(where=where), values, ends_at)
+        # The sums are in memory, because people ask this when the disk is full.
+        with time_limited(store.database.path, found, view.parts, TIME_MS_MAX, "MEMORY") as connection:
+            found.interrupted = not _sum_up(connection, _PIECE.format(where=VISIBLE), values, ends_at)
             _add_largest(connection, found)
         packed = found.SerializeToString()
         if not found.interrupted and len(kept) < KEPT_MAX:
@@ -113,9 +109,13 @@ def _sum_up(connection: sqlite3.Connection, statement: str, values: dict[str, ob
 
 def _add_largest(connection: sqlite3.Connection, found: explore.Answer) -> None:
     (found.searched,) = connection.execute("SELECT coalesce(sum(changes), 0) FROM sums").fetchone()
-    for path, folder, live, deleted, present, size, changes in connection.execute(_LARGEST, (CHILDREN_MAX,)):
+    room = Room(0, CHILDREN_MAX)
+    for path, folder, live, deleted, present, size, changes in connection.execute(_LARGEST, (room.items,)):
         sizes = {"bytes": present, "history_bytes": size - present}
         found.children.add(path=path, folder=bool(folder), keys=live, deleted=deleted, changes=changes, **sizes)
+        room.use(len(path))
+        if room.is_used_up:
+            return
 
 
 def hot(store: Store, readable: IntervalSet, question: explore.Hot) -> Deferred:
@@ -126,32 +126,19 @@ def hot(store: Store, readable: IntervalSet, question: explore.Hot) -> Deferred:
     view = View.of(readable, question.prefix, end_of(question.prefix))
     found = explore.Answer(revision=store.revision, partial=view.is_partial)
     last = min(question.last, HOT_MAX)
-    where, keys = key_condition(view)
+    room = Room(question.limit, HOT_KEYS_MAX)
 
     def work() -> bytes:
-        with time_limited(store.database.path, found) as connection:
+        with time_limited(store.database.path, found, view.parts) as connection:
             oldest, found.total = connection.execute(_OLDEST, (last,)).fetchone()
             found.searched = store.revision + 1 - (oldest >> MAIN_SHIFT) if oldest else 0
-            rows = connection.execute(
-                _HOT.format(where=where), (last, *keys, min(question.limit or HOT_KEYS_MAX, HOT_KEYS_MAX))
-            )
-            for key, changes, newest, size in rows:
+            for key, changes, newest, size in connection.execute(_HOT.format(where=VISIBLE), (last, room.items)):
                 found.children.add(
                     path=key, changes=changes, mod_revision=newest >> MAIN_SHIFT, keys=1 - (newest & 1), bytes=size
                 )
+                room.use(len(key))
+                if room.is_used_up:
+                    break
         return found.SerializeToString()
 
     return Deferred(Task(max(0, store.compact_revision), work))
-
-
-def named_condition(view: View) -> tuple[str, dict[str, bytes]]:
-    """`key_condition` with named parameters."""
-    conditions, keys = [], {}
-    for number, (first, end) in enumerate(view.parts):
-        keys[f"first{number}"] = first
-        if end is None:
-            conditions.append(f"key >= :first{number}")
-        else:
-            keys[f"end{number}"] = end
-            conditions.append(f"key >= :first{number} AND key < :end{number}")
-    return f"({' OR '.join(conditions)})", keys

@@ -46,7 +46,7 @@ class Work(Protocol):
 class Task:
     """Work that consists of one function and reads the whole database."""
 
-    def __init__(self, revision: int, read: Callable[[], bytes]) -> None:
+    def __init__(self, revision: int, read: Callable[[], Body]) -> None:
         self.revision = revision
         self.read = read
 

@@ -12,7 +12,9 @@ import pytest
 from harness import seeds
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.explore import past_tree
+from quorate.storage.auth.permissions import IntervalSet
+from quorate.storage.db.schema import DamagedDatabase
+from quorate.storage.explore import past_tree, search
 from quorate.storage.reads.questions import Deferred
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -148,7 +150,7 @@ def test_a_search_needs_every_word_and_can_be_continued(member: Member) -> None:
         if not start:
             break
     assert sorted(found) == sorted(b"/app/%d/Nginx-prod" % number for number in range(7, 20000, 4000))
-    assert (rounds, answer.total) == (3, 20000)
+    assert (rounds, answer.total) == (11, 20000)
 
 
 def test_values_are_searched_in_their_present_versions(member: Member) -> None:
@@ -274,6 +276,67 @@ def test_one_revision_with_many_changes_is_not_rewound_on_the_main_thread(member
     member.delete(b"a/", range_end=b"a0")
     member.state.commit()
     assert ask(member, past_tree=explore.PastTree(revision=6)).interrupted
+
+
+QUESTIONS = {
+    "tree": explore.Tree(),
+    "past_tree": explore.PastTree(revision=1001),
+    "find": explore.Find(words=[b"k"]),
+    "find_values": explore.FindValues(words=[b"v"]),
+    "differences": explore.Differences(prefix=True, since=1),
+    "usage": explore.Usage(),
+    "hot": explore.Hot(last=1000),
+}
+
+
+def test_the_table_of_questions_is_complete():
+    assert {*QUESTIONS, "history", "rights", "moments"} == set(explore.Question.DESCRIPTOR.fields_by_name)
+
+
+def test_any_number_of_permissions_selects_the_same_keys(member, monkeypatch):
+    keys = [b"k%05d" % number for number in range(1000)]
+    for key in keys:
+        member.put(key, b"v")
+    ranges = [(key, b"") for key in keys[:100:2]] + [(b"j%d" % number, b"") for number in range(40_000)]
+    monkeypatch.setattr("quorate.storage.explore.dispatch.EVERYTHING", IntervalSet([*ranges, (keys[-1], b"\0")]))
+    for name, question in QUESTIONS.items():
+        answer = ask(member, **{name: question})
+        found = [each.path for each in answer.children] + [each.key for each in answer.differences]
+        assert ([*keys[:100:2], keys[-1]], False) == (sorted(found), answer.interrupted), name
+
+
+def test_long_keys_make_no_large_answer(member):
+    for number in range(1000):
+        member.put(b"%04d" % number + b"k" * (100_000 if number < 30 else 1), b"v" * (3 if number < 30 else 0))
+    for name, question in QUESTIONS.items():
+        assert 100_000 < ask(member, **{name: question}).ByteSize() < 1_500_000, name
+
+
+def test_a_slice_of_a_search_is_limited_by_bytes_and_words(member):
+    for number in range(100):
+        member.put(b"%03d" % number + b"K" * 3997)
+    answer = ask(member, find=explore.Find(words=[b"k"] * 15 + [b"z"]))
+    assert answer.searched == search.SLICE_BYTES // 16 // 4000
+
+
+@pytest.mark.parametrize("fault", [OverflowError(), RecursionError(), MemoryError()])
+def test_a_fault_ends_only_its_question(member, monkeypatch, fault):
+    def fail(*_arguments, **_options):
+        raise fault
+
+    for _ in range(1000):
+        member.put(b"k", b"v")
+    monkeypatch.setattr("quorate.storage.explore.dispatch.Room.use", fail)
+    for name, question in {**QUESTIONS, "history": explore.History(key=b"k")}.items():
+        assert ask(member, **{name: question}).failed, name
+
+
+def test_a_query_that_sqlite_rejects_fails_but_damage_ends_the_process(member, monkeypatch):
+    member.put(b"k", b"v")
+    assert ask(member, find_values=explore.FindValues(words=[b"v"] * 2000)).failed
+    monkeypatch.setattr("quorate.storage.explore.search.parsed", lambda _blob: explore.Answer.FromString(b"\xff"))
+    with pytest.raises(DamagedDatabase):
+        ask(member, find_values=explore.FindValues(words=[b"v"]))
 
 
 def test_hot_keys_are_the_most_written_recent_ones(member: Member) -> None:
