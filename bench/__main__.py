@@ -14,11 +14,22 @@ from bench.footprint_cases import FOOTPRINT_CASES
 from bench.list_cases import LIST_CASES
 from bench.long_cases import LONG_CASES
 from bench.maintenance_cases import MAINTENANCE_CASES
+from bench.question_cases import QUESTION_CASES
 from bench.tls_cases import TLS_CASES
 from harness import reference, servers
 
 ROOT = Path(__file__).resolve().parent.parent
-ALL = (*CASES, *LIST_CASES, *FOOTPRINT_CASES, *LONG_CASES, *AUTH_CASES, *TLS_CASES, *MAINTENANCE_CASES, *FAILOVER_CASES)
+ALL = (
+    *CASES,
+    *LIST_CASES,
+    *FOOTPRINT_CASES,
+    *LONG_CASES,
+    *AUTH_CASES,
+    *TLS_CASES,
+    *MAINTENANCE_CASES,
+    *QUESTION_CASES,
+    *FAILOVER_CASES,
+)
 
 
 def parser() -> argparse.ArgumentParser:

@@ -89,7 +89,7 @@ def _stored(context: Context) -> Iterator[servers.Cluster]:
         cluster.stop()
 
 
-def _puts(node: servers.Node, seconds: float, warmup: float) -> list[str]:
+def puts(node: servers.Node, seconds: float, warmup: float) -> list[str]:
     """Puts at a fixed rate to keys outside the data."""
     times = ("--seconds", str(seconds), "--warmup", str(warmup), "--rate", str(PUT_RATE))
     return ["-m", "bench.load", "put", "--endpoints", node.endpoint, "--prefix", "beside/", *times]
@@ -107,17 +107,17 @@ def received_bytes(endpoint: str) -> int:
         return sum(len(part) for part in channel.unary_stream(messages.SNAPSHOT)(b"", timeout=CALL_S_MAX))
 
 
-def _beside(context: Context, node: servers.Node, work: Callable[[], object], seconds: float) -> dict[str, float]:
+def beside(context: Context, node: servers.Node, work: Callable[[], object], seconds: float) -> dict[str, float]:
     """Repeat an operation while puts run. Returns the figures of the puts, and the seconds of one operation."""
     turns = 0
-    with servers.load_beside(_puts(node, seconds, context.warmup)) as puts:
+    with servers.load_beside(puts(node, seconds, context.warmup)) as load:
         began = time.perf_counter()
-        while puts.poll() is None:
+        while load.poll() is None:
             work()
             turns += 1
             took_s = (time.perf_counter() - began) / turns
-        assert puts.stdout is not None
-        figures: dict[str, float] = json.loads(puts.stdout.readlines()[-1])
+        assert load.stdout is not None
+        figures: dict[str, float] = json.loads(load.stdout.readlines()[-1])
     return figures | {"took_s": took_s}
 
 
@@ -125,17 +125,17 @@ def snapshot_save(context: Context) -> Figures:
     """Backups, one after the other."""
     with _stored(context) as cluster:
         node = cluster.nodes[0]
-        idle = servers.load(_puts(node, context.seconds, context.warmup))
+        idle = servers.load(puts(node, context.seconds, context.warmup))
         began = time.perf_counter()
         size = download(node)
         alone_s = time.perf_counter() - began
-        beside = _beside(context, node, lambda: download(node), context.seconds)
+        busy = beside(context, node, lambda: download(node), context.seconds)
     return {
         "took_s": alone_s,
         "mib": size / 2**20,
         "idle_put_p99_ms": idle["p99_ms"],
-        "put_p99_ms": beside["p99_ms"],
-        "put_p99_grew": beside["p99_ms"] / idle["p99_ms"],
+        "put_p99_ms": busy["p99_ms"],
+        "put_p99_grew": busy["p99_ms"] / idle["p99_ms"],
     }
 
 
@@ -158,13 +158,13 @@ def defragment(context: Context) -> Figures:
             engine.call(servers.HOST, node.client_port, messages.DEFRAGMENT, b"", CALL_S_MAX)
             took.append(time.perf_counter() - began)
 
-        beside = _beside(context, node, once, seconds)
+        busy = beside(context, node, once, seconds)
         freed = before - node.status()["db_size"]
     finally:
         cluster.stop()
     return {
-        "max_ms": beside["max_ms"],
-        "p99_ms": beside["p99_ms"],
+        "max_ms": busy["max_ms"],
+        "p99_ms": busy["p99_ms"],
         "took_s": took[0],
         "freed_mib": freed / 2**20,
     }
@@ -175,17 +175,17 @@ def add_member(context: Context) -> Figures:
     took: list[float] = []
     with _stored(context) as cluster:
         node = cluster.nodes[0]
-        idle = servers.load(_puts(node, context.seconds, context.warmup))
+        idle = servers.load(puts(node, context.seconds, context.warmup))
 
         def turn() -> None:
             took.append(_come_and_go(cluster, f"member{time.monotonic_ns()}"))
 
-        beside = _beside(context, node, turn, context.seconds if context.quick else ADDING_S)
+        busy = beside(context, node, turn, context.seconds if context.quick else ADDING_S)
     return {
         "took_s": sum(took) / len(took),
         "idle_put_p99_ms": idle["p99_ms"],
-        "put_p99_ms": beside["p99_ms"],
-        "put_p99_grew": beside["p99_ms"] / idle["p99_ms"],
+        "put_p99_ms": busy["p99_ms"],
+        "put_p99_grew": busy["p99_ms"] / idle["p99_ms"],
     }
 
 
