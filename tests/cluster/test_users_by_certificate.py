@@ -1,4 +1,4 @@
-"""Users without a password: on gRPC, the common name of a verified certificate identifies the caller."""
+"""Users without a password: on gRPC and below /v1, the common name of a verified certificate identifies the caller."""
 
 import http.client
 import json
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
+import httpx
 import pytest
 from google.protobuf.message import Message
 
@@ -56,6 +57,12 @@ class Door:
         finally:
             connection.close()
         return answer.status, json.loads(text)["message"] if text.startswith("{") else text
+
+    def browser(self, name: str) -> httpx.Client:
+        """A client of /v1 with this certificate."""
+        context = ssl.create_default_context(cafile=str(self.authority.ca_file))
+        context.load_cert_chain(*self._files(name))
+        return httpx.Client(base_url=f"https://{self.node.endpoint}/v1", verify=context, timeout=TIMEOUT_S)
 
     def _files(self, name: str) -> tuple[str, str]:
         certificate, key, _ = self.authority.files(name, Subject(name), Purpose.CLIENT)
@@ -138,6 +145,27 @@ def test_a_revoked_permission_ends_for_certificates_too(door: Door) -> None:
     assert fails(lambda: door.call("alice", "KV/Put", put)) == errors.PERMISSION_DENIED.text
     door.call("root", "Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="alice", role="a"))
     door.call("alice", "KV/Put", put)
+
+
+def test_a_certificate_identifies_its_user_below_v1(door):
+    with door.browser("alice") as alice:
+        assert alice.get("/me").json()["name"] == "alice"
+        assert [alice.put(f"/keys/{key}", content="1").is_success for key in "az"] == [True, False]
+        for path in ("/keys?prefix=a", "/history/a", "/tree", "/watch?wait=0"):
+            assert alice.get(path).status_code == 200, path
+        assert alice.get("/keys/a", headers={"Authorization": "nonsense.1"}).status_code == 401
+        assert alice.get("/keys/a", headers={"X-Forwarded-For": "10.0.0.1"}).status_code == 401
+
+
+def test_a_page_of_another_origin_cannot_use_the_certificate(door):
+    own = {"Origin": f"https://{door.node.endpoint}", "Sec-Fetch-Site": "same-origin"}
+    foreign = [{"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site"}]
+    foreign += [{"Origin": origin} for origin in ("https://evil.example", "null", f"http://{door.node.endpoint}")]
+    with door.browser("root") as root:
+        assert root.put("/keys/a", content="1", headers=own).is_success
+        paths = root.get(f"https://{door.node.endpoint}/openapi.json").json()["paths"]
+        routes = [(method, path[3:]) for path, item in paths.items() if path.startswith("/v1/") for method in item]
+        assert {403} == {root.request(*route, headers=headers).status_code for route in routes for headers in foreign}
 
 
 def test_the_gateway_rejects_certificates_with_a_common_name(door: Door) -> None:

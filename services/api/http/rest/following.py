@@ -144,8 +144,8 @@ class Merged:
                 reached = held[-1].kv.mod_revision if held else response.header.revision
                 self._reached[watcher] = max(self._reached[watcher], reached)
                 self._asked_at.pop(watcher, None)
-                if self._awaited:
-                    self._awaited.discard(watcher)
+                if self._awaited:  # a watcher that begins after the present revision does not answer
+                    self._awaited = {each for each in self._awaited if self._reached[each] < reached}
         complete = min(self._reached.values())
         events = []
         for held in self._held.values():
