@@ -130,8 +130,9 @@ proto: $(DEVELOPED) ## generate code from the .proto files
 proto-check: $(DEVELOPED) ## check that the generated code matches the .proto files
 	$(BIN)/python -m quorate.proto.generate --check
 
-vendor: ## download the console's libraries at their pinned versions; needs npm
+vendor: ## download the console's libraries and Kubernetes' field names at their pinned versions; needs npm and Go
 	.ci/vendor
+	.ci/kubernetes-fields
 
 scripts-rewrite: $(DEVELOPED) ## update the expected output of the Raft transcripts; explain the difference
 	REWRITE=1 $(BIN)/python -m pytest tests/consensus/raft
