@@ -1,18 +1,28 @@
 // Requests to this member. The token of a signed-in user is stored for the tab and passed to new tabs, never in a cookie.
 
+const BASE = new URL("../v1", import.meta.url).href; // relative, because a proxy may add a path prefix
 const STORED = "quorate-token";
 const tabs = new BroadcastChannel("quorate-session");
 let token = sessionStorage.getItem(STORED);
 
 tabs.onmessage = ({ data }) => {
   if (data.asks && token) tabs.postMessage({ token });
-  if (data.token !== undefined && data.token !== token) keep(data.token);
+  if (data.token !== undefined) keep(data.token);
 };
 
+let sessionChanged = () => {};
+
+// `listener` is called when a user signs in or out, in any tab, or when the token has expired.
+export function onSession(listener) {
+  sessionChanged = listener;
+}
+
 function keep(value) {
+  if (value === token) return;
   token = value;
   if (value) sessionStorage.setItem(STORED, value);
   else sessionStorage.removeItem(STORED);
+  sessionChanged();
 }
 
 // The session of another tab, if one answers at once.
@@ -44,32 +54,32 @@ export class Problem extends Error {
   }
 }
 
-const listeners = new Set();
-export const onProblem = (listener) => listeners.add(listener);
-
-async function checked(answer) {
+async function checked(answer, sentToken) {
   if (answer.ok) return answer;
   const text = await answer.text();
   let facts;
   try {
     facts = JSON.parse(text);
   } catch {
-    facts = { detail: text.trim() };
+    facts = { detail: `HTTP ${answer.status} ${answer.statusText}` }; // the page of a proxy
   }
-  const problem = new Problem(facts, answer.status);
-  for (const listener of listeners) listener(problem);
-  throw problem;
+  if (answer.status === 401 && sentToken && sentToken === token) signOut();
+  throw new Problem(facts, answer.status);
 }
 
-function request(method, path, { body, headers = {}, signal } = {}) {
+async function request(method, path, { body, headers = {}, signal } = {}) {
+  if (/\/\.\.?(\/|$)/.test(path.split("?")[0])) throw new Problem({ type: "dot-name" }, 0); // it would reach another route
   if (token) headers.Authorization = token;
-  const options = { method, headers, signal, cache: "no-store", credentials: "omit" };
+  const options = { method, headers, signal, cache: "no-store", credentials: "same-origin" }; // with the client certificate
   if (body !== undefined) {
     const isRaw = typeof body === "string" || body instanceof Uint8Array;
     options.body = isRaw ? body : JSON.stringify(body);
     headers["Content-Type"] = isRaw ? "application/octet-stream" : "application/json";
   }
-  return fetch(`/v1${path}`, options).then(checked);
+  return fetch(BASE + path, options).then(
+    (answer) => checked(answer, headers.Authorization),
+    () => Promise.reject(new Problem({ type: "unreachable" }, 0)),
+  );
 }
 
 export async function api(method, path, body, options = {}) {
@@ -78,6 +88,13 @@ export async function api(method, path, body, options = {}) {
 }
 
 export const get = (path, signal) => api("GET", path, undefined, { signal });
+
+// The path of `keys` or `history` for one key. Browsers and proxies tidy up paths, so an unusual key is in the query.
+export function keyPath(route, name, query = "") {
+  const parts = name.split("%2F");
+  if (parts.every((part) => /^[\w-][\w.-]*$/.test(part))) return `/${route}/${parts.join("/")}${query && `?${query}`}`;
+  return `/${route}/?key=${name}${query && `&${query}`}`;
+}
 
 // Calls `tell` with each change as it happens, until the signal aborts or the connection ends.
 export async function follow(path, tell, signal) {
@@ -93,12 +110,16 @@ export async function follow(path, tell, signal) {
   }
 }
 
-// The same request as a shell command. Names are percent-encoded, so no name can close the quotes.
-export function curl(method, path, body) {
+const quoted = (word) => `'${word.replaceAll("'", "'\\''")}'`;
+const escaped = (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`;
+
+// The same request as a shell command. Every word is quoted and printable ASCII.
+export function curl(method, path, body, accept) {
   const parts = ["curl"];
   if (method !== "GET") parts.push("-X", method);
+  if (accept) parts.push("-NH", quoted(`Accept: ${accept}`));
   if (token) parts.push('-H "Authorization: $TOKEN"');
-  if (body !== undefined) parts.push("-d", `'${JSON.stringify(body).replaceAll("'", "'\\''")}'`);
-  parts.push(`'${location.origin}/v1${path.replaceAll("%2F", "/")}'`);
+  if (body !== undefined) parts.push("-d", quoted(JSON.stringify(body).replace(/[^ -~]/g, escaped)));
+  parts.push(quoted(BASE + path.replace(/\?.*/, (query) => query.replaceAll("%2F", "/"))));
   return parts.join(" ");
 }

@@ -1,13 +1,15 @@
-// The difference between two texts, line by line.
+// The difference between two values, line by line.
 
-import { html } from "./ui.js";
+import { Notice, html, useLoaded } from "./ui.js";
 import { t } from "./texts.js";
+import { differing } from "./forms.js";
+import { Covered } from "./value.js";
+import { blanks } from "./visible.js";
 
 const CELLS_MAX = 4_000_000; // of the table of common lines; beyond it, the whole middle counts as replaced
 
-export function lines(before, after) {
-  const a = before.split("\n");
-  const b = after.split("\n");
+function lines(before, after) {
+  const [a, b] = [before, after].map((text) => (text ? text.split("\n") : []));
   let head = 0;
   while (head < a.length && head < b.length && a[head] === b[head]) head += 1;
   let tail = 0;
@@ -50,31 +52,42 @@ function middle(a, b) {
 
 const CONTEXT = 3;
 const SHORT = 3; // lines that are shown, because a fold would save little
+const LINES_MAX = 5000;
 const SIGNS = { same: " ", added: "+", removed: "−" };
 
-// Both texts as one, with removed and added lines marked. Long equal parts are folded.
-export function Difference({ before, after }) {
-  const all = lines(readable(before), readable(after));
-  const near = all.map((_, at) => all.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some((each) => each.kind !== "same"));
-  if (!near.includes(true)) return html`<p class="faint">${t("noDifference")}</p>`;
+// The lines to show: changes, their neighbours, and the outer lines of indented ones, such as `spec:`. Others are folded.
+function folded(all) {
+  const near = all.map(() => false);
+  const outer = [];
+  all.forEach(({ kind, line }, at) => {
+    const depth = line.search(/[^ ]|$/) + (/^ *- /.test(line) ? 1 : 0);
+    while (outer.at(-1)?.depth >= depth) outer.pop();
+    if (kind !== "same") {
+      near.fill(true, Math.max(0, at - CONTEXT), at + CONTEXT + 1);
+      for (const each of outer) near[each.at] = true;
+    }
+    outer.push({ depth, at });
+  });
   for (let at = 0; at < near.length; at += 1) {
     let end = at;
     while (end < near.length && !near[end]) end += 1;
     if (end - at <= SHORT) near.fill(true, at, end);
     at = end;
   }
-  return html`<pre class="diff" tabindex="0" aria-label=${t("difference")}>${all.map((each, at) => {
-    if (near[at]) return html`<span class=${each.kind}>${SIGNS[each.kind]} ${each.line}\n</span>`;
-    return near[at - 1] || at === 0 ? html`<span class="fold">⋯\n</span>` : null;
-  })}</pre>`;
+  return all.flatMap((each, at) => (near[at] ? [each] : near[at - 1] || at === 0 ? [{ kind: "fold" }] : []));
 }
 
-// JSON is compared in its indented form, as it is shown.
-export function readable(text) {
-  try {
-    const value = JSON.parse(text);
-    return value && typeof value === "object" ? JSON.stringify(value, null, 2) : text;
-  } catch {
-    return text;
-  }
+function Lines({ before, after }) {
+  const { data, problem, loading } = useLoaded(() => differing(before, after), [before, after]);
+  if (problem) return html`<${Notice} problem=${problem} />`;
+  if (loading) return null;
+  if (!data) return html`<p class="faint">${t("noDifference")}</p>`;
+  const shown = folded(lines(...data.texts));
+  const state = (text, kind) => !text && html`<span class=${kind}>${SIGNS[kind]} <i>${t(text === undefined ? "noKey" : "emptyValue")}</i></span>`;
+  return html`<pre class=${`diff ${data.form}`} tabindex="0" aria-label=${t("difference")}>${state(data.texts[0], "removed")}${shown.slice(0, LINES_MAX).map(({ kind, line }) =>
+    html`<span class=${kind}>${kind === "fold" ? "⋯" : [`${SIGNS[kind]} `, blanks(line)]}</span>`)}${shown.length > LINES_MAX &&
+    html`<span class="fold">${t("andMore", { n: shown.length - LINES_MAX })}</span>`}${state(data.texts[1], "added")}</pre>`;
 }
+
+// Two values of a key as one, with removed and added lines marked. A key that does not exist has the value undefined.
+export const Difference = ({ name, before, after }) => html`<${Covered} name=${name}><${Lines} before=${before} after=${after} /><//>`;

@@ -2,10 +2,12 @@
 
 import { render } from "./vendor/preact.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
-import { Dialog, Notice, html, number, problemText } from "./ui.js";
+import { Dialog, Notice, html, number, problemText, useInterval } from "./ui.js";
 import { LANGUAGES, language, speak, t } from "./texts.js";
-import { get, inherit, isSignedIn, onProblem, signIn, signOut } from "./api.js";
-import { encodeText, named, shown } from "./names.js";
+import { get, inherit, isSignedIn, onSession, signIn, signOut } from "./api.js";
+import { encodeText, named } from "./names.js";
+import { withRights } from "./rights.js";
+import { Name, Text } from "./visible.js";
 import { SCREENS, go, route } from "./route.js";
 import { Keys } from "./screens/keys.js";
 import { Changes } from "./screens/changes.js";
@@ -26,27 +28,31 @@ function App() {
   const [colours, setColours] = useState(stored("colours", "auto"));
   const [, setTongue] = useState(language());
   const search = useRef();
+  const asking = useRef();
 
-  const learn = async () => {
-    try {
-      const found = await get("/me");
-      setMe({ ...found, canWrite: found.console === "on" && (found.root || found.writes.length > 0) });
-      setProblem();
-    } catch (failed) {
+  const identify = () => {
+    asking.current?.abort();
+    const { signal } = (asking.current = new AbortController());
+    const settle = (found, failed) => {
+      if (signal.aborted) return;
+      asking.current = undefined;
+      setMe(found && withRights(found));
       setProblem(failed);
-    }
+    };
+    get("/me", signal).then(settle, (failed) => settle(undefined, failed));
   };
   useEffect(() => {
-    const moved = () => setPlace(route());
-    addEventListener("hashchange", moved);
-    onProblem(({ status }) => {
-      if (status !== 401) return;
-      signOut();
-      learn();
+    addEventListener("hashchange", () => setPlace(route()));
+    inherit().then(() => {
+      onSession(() => {
+        setMe(); // removes every screen with all that it has loaded
+        identify();
+      });
+      identify();
     });
-    inherit().then(learn);
-    return () => removeEventListener("hashchange", moved);
   }, []);
+  const isKnown = me && (!me.enabled || me.name);
+  useInterval(() => isKnown || asking.current || identify(), 5);
   useEffect(() => {
     const press = (event) => {
       const isWriting = event.target.closest("input, textarea, select, dialog");
@@ -64,8 +70,11 @@ function App() {
   document.documentElement.lang = language();
   document.title = `${t(place.screen)} – Quorate`;
 
-  if (!me) return html`<main class="page">${problem ? html`<${Notice} problem=${problem} /><button type="button" onClick=${learn}>${t("again")}</button>` : html`<p>${t("loading")}</p>`}</main>`;
-  if (me.enabled && !me.name) return html`<${SignIn} done=${learn} />`;
+  if (problem?.status === 401 || problem?.kind === "permission-denied") return html`<${SignIn} />`; // such as a certificate of no user
+  if (problem) return html`<main id="main"><${Cluster} me=${{}}><${Notice} problem=${problem} /><//></main>`;
+  if (!me) return html`<main class="page"><p>${t("loading")}</p></main>`;
+  if (!isKnown && !me.has_leader) return html`<main id="main"><${Cluster} me=${{}}><${Notice} level="note">${t("noSignIn")}<//><//></main>`;
+  if (!isKnown) return html`<${SignIn} />`;
   const View = VIEWS[place.screen];
   return html`
     <a class="skip" href="#main" onClick=${(event) => {
@@ -85,9 +94,10 @@ function App() {
           setColours(event.target.value);
         }}>${COLOURS.map((each) => html`<option value=${each}>${t(`colours.${each}`)}</option>`)}</select>
         <button type="button" class="quiet" aria-label=${t("help")} onClick=${() => setHelps(true)}>?</button>
+        <span class="who">${me.name && html`<b><${Text} of=${me.name} /></b>`}${me.member && html`<span class="faint">${t("onMember", { member: html`<${Text} of=${me.member} />` })}</span>`}</span>
         ${isSignedIn() && html`<button type="button" class="quiet" onClick=${() => {
           signOut();
-          learn();
+          location.replace("#/keys"); // the address may contain the name of a key
         }}>${t("signOut")}</button>`}
       </div>
     </header>
@@ -99,7 +109,7 @@ function App() {
     ${helps && html`<${Help} close=${() => setHelps(false)} />`}`;
 }
 
-function SignIn({ done }) {
+function SignIn() {
   const [who, setWho] = useState({ name: "", password: "" });
   const [problem, setProblem] = useState();
   useEffect(() => document.querySelector("[data-first]").focus(), []);
@@ -107,7 +117,6 @@ function SignIn({ done }) {
     event.preventDefault();
     try {
       await signIn(who.name, who.password);
-      done();
     } catch (failed) {
       setProblem(failed);
     }
@@ -176,7 +185,7 @@ function Search({ input }) {
       <option value="keys">${t("inKeys")}</option><option value="values">${t("inValues")}</option></select>
     ${found && isOpen && html`<div class="hits">
       <ul id="hits" role="listbox" aria-label=${t("hits")}>${found.hits.map((hit, at) => html`<li id=${`hit-${at}`} role="option" aria-selected=${at === chosen ? "true" : "false"}
-        onMouseDown=${(event) => event.preventDefault()} onClick=${() => open(hit)}>${shown(named(hit))}</li>`)}</ul>
+        onMouseDown=${(event) => event.preventDefault()} onClick=${() => open(hit)}><${Name} of=${named(hit)} /></li>`)}</ul>
       <p class="faint" role="status">${found.problem
         ? problemText(found.problem)
         : found.complete && !found.hits.length
@@ -197,7 +206,7 @@ function Help({ close }) {
       store("letters", event.target.checked ? "on" : "off");
       setLetters(event.target.checked);
     }} />${t("letters")}</label>
-    <p><a href="/docs">${t("apiDocs")}</a></p>
+    <p><a href="../docs">${t("apiDocs")}</a></p>
   <//>`;
 }
 

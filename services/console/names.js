@@ -1,6 +1,11 @@
 // Keys as the console handles them: percent-encoded, so that any byte fits into addresses, requests and comparisons.
+// Each key has one such form, and it contains no character that a shell or a URL interprets between single quotes.
 
 const UNRESERVED = /^[A-Za-z0-9\-_.~!*()]$/;
+const CHARACTER = /%[CD].%[89AB].|%E.(?:%[89AB].){2}|%F.(?:%[89AB].){3}|%../g; // candidates for UTF-8, else one byte
+const encoder = new TextEncoder();
+
+export const SLASH = "%2F";
 
 export const fromBase64 = (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0));
 
@@ -10,57 +15,46 @@ export function toBase64(bytes) {
   return btoa(text);
 }
 
-export const encodeText = (text) => encodeURIComponent(text).replaceAll("'", "%27");
-
 const encodeBytes = (bytes) =>
   Array.from(bytes, (byte) => {
     const letter = String.fromCharCode(byte);
     return UNRESERVED.test(letter) ? letter : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
   }).join("");
 
+export const encodeText = (text) => encodeURIComponent(text.toWellFormed()).replaceAll("'", "%27");
+
+export const bytesOf = (name) =>
+  Uint8Array.from((name.match(/%[0-9A-F]{2}|[^]/giu) ?? []).flatMap((part) => (/^%../.test(part) ? [parseInt(part.slice(1), 16)] : [...encoder.encode(part)])));
+
+// The name for a part of an address, which anybody may have written.
+export const canonical = (written) => encodeBytes(bytesOf(written));
+
 // The field of an answer that contains either text or base64.
 export const named = (row, field = "key") =>
   row[`${field}_base64`] === undefined ? encodeText(row[field] ?? "") : encodeBytes(fromBase64(row[`${field}_base64`]));
 
-// For display: text, or bytes as \xNN if they are not text.
-export function shown(name) {
-  try {
-    return decodeURIComponent(name);
-  } catch {
-    return name.replace(/%([0-9A-F]{2})/g, (_, hex) => {
-      const code = parseInt(hex, 16);
-      return code > 31 && code < 127 ? String.fromCharCode(code) : `\\x${hex.toLowerCase()}`;
-    });
-  }
-}
+// The characters of a name. A byte that is not UTF-8 becomes a lone surrogate, U+DC80 to U+DCFF.
+export const letters = (name) =>
+  name.replace(CHARACTER, (part) => {
+    try {
+      return decodeURIComponent(part);
+    } catch {
+      return String.fromCharCode(...Array.from(bytesOf(part), (byte) => 0xdc00 + byte));
+    }
+  });
 
-export const isText = (name) => {
-  try {
-    decodeURIComponent(name);
-    return true;
-  } catch {
-    return false;
-  }
-};
-
-export function bytesOf(name) {
-  const found = [];
-  for (let at = 0; at < name.length; at += 1) {
-    if (name[at] === "%") {
-      found.push(parseInt(name.slice(at + 1, at + 3), 16));
-      at += 2;
-    } else found.push(name.charCodeAt(at));
-  }
-  return Uint8Array.from(found);
-}
+export const isText = (name) => letters(name).isWellFormed() && !name.includes("%00");
 
 // For the body of a request: the field as text or base64.
-export const field = (name, key) =>
-  isText(key) && !key.includes("%00") ? { [name]: decodeURIComponent(key) } : { [`${name}_base64`]: toBase64(bytesOf(key)) };
+export const field = (name, key) => (isText(key) ? { [name]: letters(key) } : { [`${name}_base64`]: toBase64(bytesOf(key)) });
+
+// The folders on the way to a key or folder, the outermost first.
+export const foldersOf = (name) =>
+  Array.from(name.matchAll(SLASH), (slash) => name.slice(0, slash.index + SLASH.length)).filter((folder) => folder !== name);
+
+export const isSecret = (name) => /(^|%2F)secrets%2F/.test(name);
+
+export const textValue = (text) => ({ bytes: encoder.encode(text), text });
 
 // The value of an answer as bytes and, if it is text, as text.
-export function valueOf(row) {
-  if (row?.value_base64 !== undefined) return { bytes: fromBase64(row.value_base64), text: null };
-  const text = row?.value ?? "";
-  return { bytes: new TextEncoder().encode(text), text };
-}
+export const valueOf = (row) => (row.value_base64 === undefined ? textValue(row.value ?? "") : { bytes: fromBase64(row.value_base64), text: null });

@@ -16,11 +16,14 @@ export function speak(code) {
   localStorage.setItem(STORED, code);
 }
 
+// A string, or a list of parts if a fact is an element.
 export function t(name, facts = {}, otherwise = name) {
-  const text = TEXTS[spoken][name] ?? otherwise;
+  const text = TEXTS[spoken][name];
+  if (text === undefined) return otherwise;
   const [one, many = one] = text.split("|");
-  return (facts.n === 1 ? one : many).replace(/\{(\w+)\}/g, (whole, fact) => {
-    const value = facts[fact];
-    return value === undefined ? whole : typeof value === "number" ? value.toLocaleString(spoken) : value;
+  const parts = (facts.n === 1 ? one : many).split(/\{(\w+)\}/).map((part, at) => {
+    const value = at % 2 ? facts[part] ?? `{${part}}` : part;
+    return typeof value === "number" ? value.toLocaleString(spoken) : value;
   });
+  return parts.every((part) => typeof part === "string") ? parts.join("") : parts;
 }

@@ -6,8 +6,8 @@ import { named } from "./names.js";
 const PAGE = 1000;
 
 export class Tree {
-  constructor(changed) {
-    this.changed = changed;
+  constructor() {
+    this.changed = () => {};
     this.folders = new Map(); // by name: the loaded content of each open folder
     this.deleted = false;
     this.revision = 0;

@@ -1,11 +1,12 @@
 // Common parts of all screens.
 
-import { h } from "./vendor/preact.js";
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
-import htm from "./vendor/htm.js";
 import { language, t } from "./texts.js";
+import { foldersOf } from "./names.js";
+import { address } from "./route.js";
+import { Name, html } from "./visible.js";
 
-export const html = htm.bind(h);
+export { html };
 
 export const number = (value) => new Intl.NumberFormat(language()).format(value);
 
@@ -56,6 +57,13 @@ export function useLoaded(load, inputs) {
   return { ...state, reload: useCallback(() => setTurn((before) => before + 1), []) };
 }
 
+// Loads something again and again. A slow request is awaited, so that its error shows.
+export function usePolled(load, seconds) {
+  const loaded = useLoaded(load, []);
+  useInterval(() => loaded.loading || loaded.reload(), seconds);
+  return loaded;
+}
+
 // Repeats something while the tab is visible.
 export function useInterval(act, seconds) {
   const latest = useRef(act);
@@ -68,6 +76,21 @@ export function useInterval(act, seconds) {
 
 export const Notice = ({ problem, level = "bad", children }) =>
   html`<p class="notice ${level}" role=${level === "bad" ? "alert" : "status"}>${problem ? problemText(problem) : children}</p>`;
+
+export const KeyLink = ({ of }) => html`<a class="path" href=${address("key", of)}><${Name} of=${of} /></a>`;
+
+// A name whose folders are links. `link(folder, content)` makes one.
+export function Crumbs({ of, link = (folder, content) => html`<a href=${address("folder", folder)}>${content}</a>` }) {
+  const folders = foldersOf(of);
+  const part = (name, at) => html`<${Name} of=${name.slice(folders[at - 1]?.length)} />`;
+  return html`<span class="crumbs">${folders.map((folder, at) => link(folder, part(folder, at)))}${part(of, folders.length)}</span>`;
+}
+
+// A table that scrolls sideways if it must. A heading is a text's name; ">" in front aligns it to the right.
+export const Table = ({ label, heads, kind, children }) =>
+  html`<div class="scroll" tabindex="0" role="region" aria-label=${label}><table class=${kind}>
+    <thead><tr>${heads.map((head) => (head ? html`<th class=${head[0] === ">" ? "right" : ""}>${t(head.replace(">", ""))}</th>` : html`<td></td>`))}</tr></thead>
+    <tbody>${children}</tbody></table></div>`;
 
 export function Copy({ text, label }) {
   const [done, setDone] = useState(false);

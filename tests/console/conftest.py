@@ -3,6 +3,7 @@
 import json
 import shutil
 import ssl
+from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -43,12 +44,13 @@ class Visitor:
     options: dict[str, Any] = field(default_factory=dict)
     complaints: list[str] = field(default_factory=list)
     expected: list[str] = field(default_factory=list)  # parts of messages that the test causes on purpose
+    is_signed_in: bool = True  # as root, if the member has users
 
     def __post_init__(self) -> None:
         self.context: BrowserContext = self.browser.new_context(
             viewport={"width": 1280, "height": 800}, ignore_https_errors=True, **self.options
         )
-        self.token = TOKENS.get(self.base, "")
+        self.token = TOKENS.get(self.base, "") if self.is_signed_in else ""
         if self.token:
             store = f"sessionStorage.setItem('quorate-token', {json.dumps(self.token)})"
             self.context.add_init_script(f"if (location.origin === {json.dumps(self.base)}) {store}")
@@ -82,6 +84,14 @@ def call(base: str, method: str, path: str, body: Any = None) -> Any:
     request = Request(f"{base}/v1{path}", data=data, method=method, headers=headers)
     with urlopen(request, timeout=30, context=ssl._create_unverified_context()) as answer:
         return json.loads(answer.read() or b"null")
+
+
+def put(base: str, key: bytes, *values: str | bytes, **more: str) -> None:
+    """Write the versions of any key."""
+    for value in values:
+        data = value.encode() if isinstance(value, str) else value
+        step = {"put": b64encode(key).decode(), "base64": True, "value_base64": b64encode(data).decode(), **more}
+        call(base, "POST", "/txn", {"then": [step]})
 
 
 def fill(base: str) -> None:

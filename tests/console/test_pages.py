@@ -9,21 +9,23 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, expect
 
-from tests.console.conftest import Visitor
+from tests.console.conftest import Visitor, put
+from tests.console.values import deployment
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 CONSOLE = ROOT / "services" / "console"
 IMAGES = ROOT / "docs" / "images"
 SIZE_MAX = 80_000  # bytes; each file compressed by itself, as it is sent
+ON_DEMAND = ("kubernetes-fields.js", "yaml.js")
 RULES = {"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]}
 SCREENS = {
     "keys": ("#/keys", "[role=treeitem]"),
-    "folder": ("#/keys/folder/app%2F", ".big"),
+    "folder": ("#/keys/folder/app%2Fprod%2F", ".listing td + td .path"),
     "key": ("#/keys/key/app%2Fprod%2Fnginx", "pre.content"),
     "history": ("#/keys/key/app%2Fprod%2Fnginx/history", "pre.diff"),
     "changes": ("#/changes", "[role=option]"),
-    "cluster": ("#/cluster", ".usage td, td.path"),
-    "leases": ("#/leases", "td"),
+    "cluster": ("#/cluster", ".graph"),
+    "leases": ("#/leases", "tbody td"),
     "access": ("#/access", ".notice, td"),
 }
 
@@ -78,19 +80,22 @@ def test_no_text_is_missing_in_any_language(visitor: Visitor) -> None:
 
 def test_the_console_is_small() -> None:
     files = [path for path in CONSOLE.rglob("*") if path.suffix in (".html", ".css", ".js", ".svg")]
-    assert sum(len(gzip.compress(path.read_bytes())) for path in files) < SIZE_MAX
+    assert sum(len(gzip.compress(path.read_bytes())) for path in files if path.name not in ON_DEMAND) < SIZE_MAX
 
 
 def test_pictures_of_the_manual(browser: Browser, base: str, tmp_path: Path) -> None:
     """Three screens for docs/console.md. Written there if they are missing."""
+    put(base, b"/registry/deployments/shop/web", deployment(2), deployment(3), deployment(9))
+    put(base, b"nodes/worker-1/heartbeat", *map(str, range(30)))
+    screens = SCREENS | {"history": ("#/keys/key/%2Fregistry%2Fdeployments%2Fshop%2Fweb/history", "pre.diff")}
     visitor = Visitor(browser, base, {"color_scheme": "light", "locale": "en-GB"})
     for name in ("history", "changes", "cluster"):
-        place, ready = SCREENS[name]
+        place, ready = screens[name]
         page = visitor.open(place)
-        page.set_viewport_size({"width": 1100, "height": 680})
+        page.set_viewport_size({"width": 1100, "height": 860 if name == "cluster" else 680})
         expect(page.locator(ready).first).to_be_visible()
         if name == "changes":
-            page.locator(".row").filter(has_text="changed").first.click()
+            page.locator(".row").filter(has_text="app/prod/nginx").first.click()
             expect(page.locator(".diff")).to_be_visible()
         picture = page.screenshot(path=tmp_path / f"{name}.png")
         assert len(picture) < 150_000

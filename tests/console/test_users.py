@@ -3,6 +3,7 @@
 import json
 import ssl
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
@@ -12,9 +13,10 @@ from playwright.sync_api import Browser, expect
 
 from harness.authority import Authority
 from harness.cluster import quorate_cluster, wait_until
+from harness.ports import free_port
 from harness.servers import Node
 from quorate.node.tls.certificates import Purpose, Subject
-from tests.console.conftest import Visitor
+from tests.console.conftest import Visitor, call
 
 
 def ask(node: Node, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None) -> int:
@@ -96,6 +98,38 @@ def _token(node: Node) -> str:
     with urlopen(request, timeout=30, context=ssl._create_unverified_context()) as answer:
         token: str = json.load(answer)["token"]
         return token
+
+
+def test_a_user_by_certificate_needs_no_sign_in(browser: Browser, tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "console")
+    certificate, key, _ = authority.files("server", Subject("server", ("127.0.0.1",)), Purpose.SERVER)
+    own_certificate, own_key, _ = authority.files("root", Subject("root", ()), Purpose.CLIENT)
+    flags = (
+        "--cert-file",
+        certificate,
+        "--key-file",
+        key,
+        "--trusted-ca-file",
+        authority.ca_file,
+        "--client-cert-auth",
+    )
+    origin = f"https://127.0.0.1:{free_port()}"
+    with quorate_cluster(1, *flags, ready=False) as cluster:
+        (node,) = cluster.nodes
+        node.flags += ("--listen-client-urls", f"http://{node.endpoint},{origin}")
+        cluster.start()
+        call(f"http://{node.endpoint}", "POST", "/users", {"name": "root", "roles": ["root"]})
+        node.call("/etcdserverpb.Auth/AuthEnable", b"")
+        own = {"origin": origin, "certPath": own_certificate, "keyPath": own_key}
+        visitor = Visitor(browser, origin, {"client_certificates": [own]})
+        page = visitor.open()
+        expect(page.locator(".who")).to_contain_text("root")
+        page.get_by_role("button", name="New key").click()
+        page.get_by_role("dialog").get_by_label("Key").fill("mine")
+        page.get_by_role("button", name="Create").click()
+        expect(page.get_by_role("treeitem", name="mine")).to_be_visible()
+        expect(page.get_by_role("button", name="Sign out")).to_have_count(0)
+        visitor.close()
 
 
 def test_a_member_without_a_console_answers_404() -> None:

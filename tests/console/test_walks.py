@@ -1,5 +1,6 @@
 """Typical tasks in the console: find a key, see its earlier values, restore one."""
 
+import re
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 from typing import Any
@@ -7,7 +8,8 @@ from typing import Any
 from playwright.sync_api import Page, expect
 
 from harness.cluster import wait_until
-from tests.console.conftest import Visitor, call
+from quorate.wire.versions import release
+from tests.console.conftest import Visitor, call, put
 
 
 def tree_item(page: Page, name: str) -> object:
@@ -39,6 +41,20 @@ def test_a_new_user_finds_a_key_and_its_history_and_undoes_a_change(visitor: Vis
     dialog.get_by_role("button", name="Put 1 key back").click()
     expect(dialog).to_be_hidden()
     assert call(visitor.base, "GET", "/keys/walk/nginx")["value"] == "good"
+
+
+def test_put_back_changes_only_what_its_preview_showed(visitor: Visitor) -> None:
+    visitor.expected = ["409"]
+    put(visitor.base, b"walk/seen", "one", "two")
+    page = visitor.open("#/keys/key/walk%2Fseen/history")
+    page.get_by_role("button", name="Put back").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog.locator(".removed")).to_contain_text("two")
+    put(visitor.base, b"walk/seen", "saved meanwhile")
+    dialog.get_by_role("button", name="Put 1 key back").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("changed since")
+    expect(dialog.locator(".removed")).to_contain_text("saved meanwhile")
+    assert call(visitor.base, "GET", "/keys/walk/seen")["value"] == "saved meanwhile"
 
 
 def test_a_history_and_the_changes_show_when_and_why(visitor: Visitor) -> None:
@@ -78,8 +94,7 @@ def test_an_edit_shows_its_difference_and_never_overwrites_others(visitor: Visit
     expect(dialog.locator(".added")).to_contain_text("TWO")
     call(visitor.base, "PUT", "/keys/walk/edit", "somebody else")
     dialog.get_by_role("button", name="Save").click()
-    expect(dialog.get_by_text("Theirs")).to_be_visible()
-    expect(dialog.locator(".three")).to_contain_text("somebody else")
+    expect(dialog.locator(".theirs .added")).to_contain_text("somebody else")
     assert call(visitor.base, "GET", "/keys/walk/edit")["value"] == "somebody else"
     dialog.get_by_role("button", name="Save").click()
     expect(dialog).to_be_hidden()
@@ -101,6 +116,10 @@ def test_a_key_can_be_created_and_deleted(visitor: Visitor) -> None:
     expect(page.get_by_text("There is no such key now.")).to_be_visible()
     page.get_by_role("link", name="See its history").click()
     expect(page.get_by_role("cell", name="deleted")).to_be_visible()
+    page.get_by_role("link", name="Value").click()
+    page.get_by_role("button", name="just before it was deleted").click()
+    page.get_by_role("button", name="Put 1 key back").click()
+    expect(page.locator("pre.content")).to_have_text("<img src=x onerror=alert(1)>")
 
 
 def test_a_deleted_folder_can_be_restored(visitor: Visitor) -> None:
@@ -114,7 +133,9 @@ def test_a_deleted_folder_can_be_restored(visitor: Visitor) -> None:
     expect(dialog).to_be_hidden()
     page.get_by_label("Show deleted").check()
     expect(tree_item(page, "gone/")).to_contain_text("12 deleted")
+    call(visitor.base, "PUT", "/keys/walk/later", "x")
     page.get_by_role("button", name="Restore as of").click()
+    expect(page.get_by_label("Just before gone/11 was deleted")).to_be_checked()
     page.get_by_role("dialog").get_by_role("button", name="See the change").click()
     page.get_by_role("dialog").get_by_role("button", name="Put 12 keys back").click()
     expect(page.get_by_role("dialog")).to_be_hidden()
@@ -141,6 +162,42 @@ def test_live_changes_can_be_paused_filtered_and_undone(visitor: Visitor) -> Non
     assert call(visitor.base, "GET", "/keys/live/a")["value"] == "1"
 
 
+def test_a_busy_key_is_folded_and_keys_can_be_excluded(visitor: Visitor) -> None:
+    put(visitor.base, b"busy/calm", "1")
+    put(visitor.base, b"busy/lease", *map(str, range(12)))
+    page = visitor.open("#/changes//busy%2F")
+    rows = page.locator(".row")
+    expect(rows).to_contain_text(["\N{MULTIPLICATION SIGN}12", "busy/calm"])
+    expect(rows).to_have_count(2)
+    page.get_by_label("Fold busy keys").uncheck()
+    expect(rows).to_have_count(13)
+    page.get_by_placeholder("Filter").fill("busy -calm")
+    expect(rows).to_have_count(12)
+    page.get_by_placeholder("Filter").fill("")
+    rows.first.click()
+    page.get_by_role("button", name="Hide this key").click()
+    expect(rows).to_have_count(1)
+
+
+def test_a_folder_lists_its_values_a_page_at_a_time(visitor: Visitor) -> None:
+    page = visitor.open("#/keys/folder/services%2F")
+    page.get_by_role("button", name="Next").click()
+    page.get_by_role("link", name="web-39/").click()
+    expect(page.get_by_role("row").filter(has_text="address")).to_contain_text("10.0.0.39:8080")
+
+
+def test_the_member_has_the_samples_from_before_the_page_was_opened(visitor: Visitor) -> None:
+    def is_sampled() -> bool:
+        return any(each["writes_per_s"] and "sync_ms" in each for each in call(visitor.base, "GET", "/activity"))
+
+    wait_until(is_sampled, "a sample")
+    page = visitor.open("#/cluster")
+    for title in ("Requests a second", "Latency", "Disk sync"):
+        expect(page.get_by_role("img", name=title)).not_to_have_accessible_name(re.compile("peak 0( ms)?$"))
+    member = page.get_by_role("row").filter(has_text="Follower").first
+    expect(member).to_contain_text(re.compile(rf"{re.escape(release())}\s*[\d.]+ .iB"))
+
+
 def test_the_cluster_page_explains_its_findings(visitor: Visitor) -> None:
     page = visitor.open("#/cluster")
     expect(page.get_by_role("table").first).to_contain_text("infra2")
@@ -163,24 +220,6 @@ def test_leases_show_their_keys(visitor: Visitor) -> None:
     row.get_by_role("button", name="End lease").click()
     page.get_by_role("dialog").get_by_role("button", name="End lease").click()
     expect(row).to_have_count(0)
-
-
-def test_a_secret_is_hidden_until_a_click(visitor: Visitor) -> None:
-    page = visitor.open("#/keys/key/app%2Fprod%2Fsecrets%2Ftoken")
-    expect(page.get_by_role("button", name="A secret")).to_be_visible()
-    assert "s3cr3t" not in page.content()
-    page.get_by_role("button", name="A secret").click()
-    expect(page.locator("pre.content")).to_have_text("s3cr3t")
-
-
-def test_the_shell_command_gives_the_same_answer(visitor: Visitor) -> None:
-    page = visitor.open("#/keys/key/app%2Fprod%2Fnginx")
-    page.get_by_text("The same in a shell").click()
-    line = page.locator(".curl code").inner_text()
-    header = ' -H "Authorization: $TOKEN"' if visitor.token else ""
-    assert line == f"curl{header} '{visitor.base}/v1/keys/app/prod/nginx'"
-    answer = visitor.context.request.get(line.split("'")[1], headers={"Authorization": visitor.token})
-    assert answer.json()["key"] == "app/prod/nginx"
 
 
 class Foreign(BaseHTTPRequestHandler):

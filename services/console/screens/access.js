@@ -1,80 +1,114 @@
 // Users, roles, and the permissions of the signed-in user.
 
 import { useState } from "../vendor/hooks.js";
-import { Confirm, Curl, Notice, html, useLoaded } from "../ui.js";
+import { Confirm, Curl, Notice, Table, html, useLoaded } from "../ui.js";
 import { t } from "../texts.js";
 import { api, curl, get } from "../api.js";
-import { encodeText, named, shown } from "../names.js";
+import { encodeText, named } from "../names.js";
+import { Name, Text } from "../visible.js";
 
-const interval = (keys) => {
-  const name = shown(named(keys));
-  if (keys.prefix) return name ? t("below", { key: name }) : t("everything");
-  if (keys.open) return name && name !== "\0" ? t("from", { key: name }) : t("everything");
-  return keys.end === undefined && keys.end_base64 === undefined ? name : t("fromTo", { key: name, end: shown(named(keys, "end")) });
-};
+function interval(keys) {
+  const name = named(keys);
+  const key = html`<${Name} of=${name} />`;
+  if (keys.prefix) return name ? t("below", { key }) : t("everything");
+  if (keys.open) return name && name !== "%00" ? t("from", { key }) : t("everything");
+  return named(keys, "end") ? t("fromTo", { key, end: html`<${Name} of=${named(keys, "end")} />` }) : key;
+}
+
 const list = (all) => (all.length ? all.map((keys) => html`<li>${interval(keys)}</li>`) : html`<li class="faint">${t("nothing")}</li>`);
+const Permission = ({ of }) => html`${t(`may.${of.access}`)} <span class="path">${interval(of)}</span>`;
+const pathOf = (kind, { name }) => `/${kind}s/${encodeText(name)}`;
+const titled = (text, { name }) => html`${t(text)}: <${Text} of=${name} />`;
 
 export function Access({ me }) {
-  const isAdmin = me.root || !me.enabled;
-  const listed = (path) => (signal) => (isAdmin ? get(path, signal) : Promise.resolve([]));
-  const users = useLoaded(listed("/users"), []);
-  const roles = useLoaded(listed("/roles"), []);
+  const { data, problem, reload } = useLoaded(async (signal) => me.root && Promise.all([get("/users", signal), get("/roles", signal)]), []);
+  const [users, roles] = data || [[], []];
   const [dialog, setDialog] = useState();
-  const close = () => setDialog();
-  const reload = () => {
-    users.reload();
-    roles.reload();
+  const close = () => {
+    setDialog();
+    reload();
   };
-  const remove = (kind, name) =>
-    setDialog(html`<${Confirm} title=${t(`${kind}Delete`)} action=${t("delete")} danger typed=${name} close=${close} act=${async () => {
-      await api("DELETE", `/${kind}s/${encodeText(name)}`);
-      reload();
-    }}><p>${t("cannotUndo")}</p><//>`);
+  const action = (label, Dialog, facts, kind = "quiet") =>
+    me.mayManage && html`<button type="button" class=${kind} onClick=${() => setDialog(html`<${Dialog} ...${facts} close=${close} />`)}>${t(label)}</button>`;
   return html`<div class="page"><h1>${t("access")}</h1>
     ${me.enabled
-      ? html`<p>${t("youAre", { name: me.name })}</p>${!me.root && html`<div class="cards"><div class="card"><h3>${t("mayRead")}</h3><ul class="names">${list(me.reads)}</ul></div>
+      ? html`<p>${t("youAre", { name: html`<${Text} of=${me.name} />` })}</p>${!me.root && html`<div class="cards"><div class="card"><h3>${t("mayRead")}</h3><ul class="names">${list(me.reads)}</ul></div>
           <div class="card"><h3>${t("mayWrite")}</h3><ul class="names">${list(me.writes)}</ul></div></div>`}`
       : html`<${Notice} level="note">${t("openToAll")}<//><${Curl} line="quoratectl user add root && quoratectl user grant-role root root && quoratectl auth enable" />`}
-    ${isAdmin && html`
-      <section><h2>${t("users")}</h2>${users.problem && html`<${Notice} problem=${users.problem} />`}
-        ${me.canWrite && html`<p><button type="button" onClick=${() => setDialog(html`<${NewUser} roles=${roles.data ?? []} close=${close} changed=${reload} />`)}>${t("newUser")}</button></p>`}
-        ${users.data?.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label=${t("users")}><table><thead><tr><th>${t("name")}</th><th>${t("roles")}</th><th></th></tr></thead>
-          <tbody>${users.data.map((user) => html`<tr><td><b>${user.name}</b></td><td>${user.roles.join(", ")}</td>
-            <td class="right">${me.canWrite && html`<button type="button" class="quiet danger" onClick=${() => remove("user", user.name)}>${t("delete")}</button>`}</td></tr>`)}</tbody></table></div>`}</section>
-      <section><h2>${t("roles")}</h2>${roles.problem && html`<${Notice} problem=${roles.problem} />`}
-        ${me.canWrite && html`<p><button type="button" onClick=${() => setDialog(html`<${NewRole} close=${close} changed=${reload} />`)}>${t("newRole")}</button></p>`}
-        ${roles.data?.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label=${t("roles")}><table><thead><tr><th>${t("name")}</th><th>${t("permissions")}</th><th></th></tr></thead>
-          <tbody>${roles.data.map((role) => html`<tr><td><b>${role.name}</b></td>
-            <td>${role.permissions.map((each) => html`<span class="line">${t(`may.${each.access}`)} <span class="path">${interval(each)}</span></span>`)}</td>
-            <td class="right">${me.canWrite && html`<button type="button" class="quiet danger" onClick=${() => remove("role", role.name)}>${t("delete")}</button>`}</td></tr>`)}</tbody></table></div>`}</section>
+    ${problem && html`<${Notice} problem=${problem} />`}
+    ${data && html`
+      <section><div class="actions"><h2 class="space">${t("users")}</h2>${action("newUser", NewUser, { roles }, "")}</div>
+        ${users.length > 0 && html`<${Table} label=${t("users")} kind="stack" heads=${["name", "roles", ""]}>${users.map((user) => html`<tr>
+          <td><b><${Text} of=${user.name} /></b></td><td data-label=${t("roles")}>${user.roles.map((role, at) => html`${at ? ", " : ""}<${Text} of=${role} />`)}</td>
+          <td class="right">${action("changePassword", Password, { user })}${action("changeRoles", Roles, { user, roles })}${action("delete", Delete, { kind: "user", of: user }, "quiet danger")}</td></tr>`)}<//>`}</section>
+      <section><div class="actions"><h2 class="space">${t("roles")}</h2>${action("newRole", Grant, {}, "")}</div>
+        ${roles.length > 0 && html`<${Table} label=${t("roles")} kind="stack" heads=${["name", "permissions", ""]}>${roles.map((role) => html`<tr>
+          <td><b><${Text} of=${role.name} /></b></td>
+          <td>${role.name === "root" ? t("everything") : role.permissions.map((permission) => html`<span class="line"><${Permission} of=${permission} /> ${action("revoke", Revoke, { role, permission }, "quiet danger")}</span>`)}</td>
+          <td class="right">${role.name !== "root" && action("addPermission", Grant, { role })}${action("delete", Delete, { kind: "role", of: role }, "quiet danger")}</td></tr>`)}<//>`}</section>
       <${Curl} line=${curl("GET", "/users")} />`}
     ${dialog}
   </div>`;
 }
 
-function NewUser({ roles, close, changed }) {
-  const [user, setUser] = useState({ name: "", password: "", roles: [] });
-  const names = [...new Set(["root", ...roles.map((role) => role.name)])];
-  return html`<${Confirm} title=${t("newUser")} action=${t("create")} close=${close} act=${async () => {
-    await api("POST", "/users", user);
-    changed();
-  }}>
-    <label class="field">${t("name")}<input required data-first autocomplete="off" value=${user.name} onInput=${(event) => setUser({ ...user, name: event.target.value })} /></label>
-    <label class="field">${t("password")}<input type="password" required autocomplete="new-password" value=${user.password} onInput=${(event) => setUser({ ...user, password: event.target.value })} /></label>
-    <fieldset><legend>${t("roles")}</legend>${names.map((name) => html`<label class="check"><input type="checkbox" checked=${user.roles.includes(name)} onChange=${(event) =>
-      setUser({ ...user, roles: event.target.checked ? [...user.roles, name] : user.roles.filter((each) => each !== name) })} />${name}</label>`)}</fieldset>
+const Delete = ({ kind, of, close }) =>
+  html`<${Confirm} title=${t(`${kind}Delete`)} action=${t("delete")} danger typed=${of.name} close=${close} act=${() => api("DELETE", pathOf(kind, of))}><p>${t("cannotUndo")}</p><//>`;
+
+const NameField = ({ value, set }) =>
+  html`<label class="field">${t("name")}<input required data-first autocomplete="off" value=${value} onInput=${(event) => set(event.target.value)} /></label>`;
+
+const PasswordField = ({ value, set }) =>
+  html`<label class="field">${t("password")}<input type="password" required data-first autocomplete="new-password" value=${value} onInput=${(event) => set(event.target.value)} /></label>`;
+
+const RoleFields = ({ roles, value, set }) =>
+  html`<fieldset><legend>${t("roles")}</legend>${[...new Set(["root", ...roles.map((role) => role.name)])].map((name) => html`<label class="check">
+    <input type="checkbox" checked=${value.includes(name)} onChange=${(event) => set(event.target.checked ? [...value, name] : value.filter((each) => each !== name))} /><${Text} of=${name} /></label>`)}</fieldset>`;
+
+function NewUser({ roles, close }) {
+  const [name, setName] = useState("");
+  const [password, setPassword] = useState("");
+  const [chosen, choose] = useState([]);
+  return html`<${Confirm} title=${t("newUser")} action=${t("create")} close=${close} act=${() => api("POST", "/users", { name, password, roles: chosen })}>
+    <${NameField} value=${name} set=${setName} /><${PasswordField} value=${password} set=${setPassword} /><${RoleFields} roles=${roles} value=${chosen} set=${choose} />
   <//>`;
 }
 
-function NewRole({ close, changed }) {
-  const [role, setRole] = useState({ name: "", key: "", access: "read" });
-  return html`<${Confirm} title=${t("newRole")} action=${t("create")} close=${close} act=${async () => {
-    await api("POST", "/roles", { name: role.name, permissions: [{ key: role.key, prefix: true, access: role.access }] });
-    changed();
-  }}>
-    <label class="field">${t("name")}<input required data-first autocomplete="off" value=${role.name} onInput=${(event) => setRole({ ...role, name: event.target.value })} /></label>
-    <label class="field">${t("keysBeginning")}<input autocomplete="off" spellcheck="false" value=${role.key} onInput=${(event) => setRole({ ...role, key: event.target.value })} /></label>
-    <label class="field">${t("may")}<select value=${role.access} onChange=${(event) => setRole({ ...role, access: event.target.value })}>
+function Password({ user, close }) {
+  const [password, setPassword] = useState("");
+  return html`<${Confirm} title=${titled("changePassword", user)} action=${t("save")} close=${close} act=${() => api("PUT", `${pathOf("user", user)}/password`, { password })}>
+    <input hidden readonly autocomplete="username" value=${user.name} /><${PasswordField} value=${password} set=${setPassword} />
+  <//>`;
+}
+
+function Roles({ user, roles, close }) {
+  const [chosen, choose] = useState(user.roles);
+  const save = async () => {
+    const held = (await get(pathOf("user", user))).roles; // an earlier attempt may have made some of the changes
+    const change = (method, role) => api(method, `${pathOf("user", user)}/roles/${encodeText(role)}`);
+    for (const role of chosen) if (!user.roles.includes(role)) await change("PUT", role);
+    for (const role of user.roles) if (!chosen.includes(role) && held.includes(role)) await change("DELETE", role);
+  };
+  return html`<${Confirm} title=${titled("changeRoles", user)} action=${t("save")} close=${close} act=${save}><${RoleFields} roles=${roles} value=${chosen} set=${choose} /><//>`;
+}
+
+// Adds a permission to a role, or creates a role with its first permission.
+function Grant({ role, close }) {
+  const [name, setName] = useState("");
+  const [permission, setPermission] = useState({ key: "", prefix: true, access: "read" });
+  const set = (fields) => setPermission({ ...permission, ...fields });
+  const save = () => (role ? api("POST", `${pathOf("role", role)}/permissions`, permission) : api("POST", "/roles", { name, permissions: [permission] }));
+  return html`<${Confirm} title=${role ? titled("addPermission", role) : t("newRole")} action=${t(role ? "save" : "create")} close=${close} act=${save}>
+    ${!role && html`<${NameField} value=${name} set=${setName} />`}
+    <label class="field">${t(permission.prefix ? "keysBeginning" : "key")}<input data-first required=${!permission.prefix} autocomplete="off" spellcheck="false" value=${permission.key} onInput=${(event) => set({ key: event.target.value })} /></label>
+    <label class="check"><input type="checkbox" checked=${!permission.prefix} onChange=${(event) => set({ prefix: !event.target.checked })} />${t("oneKey")}</label>
+    <label class="field">${t("may")}<select value=${permission.access} onChange=${(event) => set({ access: event.target.value })}>
       ${["read", "write", "readwrite"].map((each) => html`<option value=${each}>${t(`may.${each}`)}</option>`)}</select></label>
+  <//>`;
+}
+
+function Revoke({ role, permission, close }) {
+  const { access, ...keys } = permission;
+  return html`<${Confirm} title=${t("revoke")} action=${t("revoke")} danger close=${close} act=${() => api("POST", `${pathOf("role", role)}/permissions/revoke`, keys)}>
+    <p>${t("revokeHint", { role: html`<${Text} of=${role.name} />` })}</p><p><${Permission} of=${permission} /></p>
   <//>`;
 }

@@ -16,7 +16,7 @@ function own(node, found = new Map()) {
   return found;
 }
 
-// Skips the frames that all stacks share, because they only show how the process was started.
+// Skips the frames that all stacks share.
 function forked(node) {
   let here = node;
   while (here.children.length === 1 && here.children[0].us > here.us * 0.999 && here.children[0].children.length) [here] = here.children;

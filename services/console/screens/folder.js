@@ -1,14 +1,21 @@
-// A folder: its size, and actions for all of its keys.
+// A folder: its keys with their values, and actions for all of them.
 
 import { useState } from "../vendor/hooks.js";
-import { Confirm, Copy, Curl, Notice, STAY, html, number, useLoaded } from "../ui.js";
+import { Confirm, Curl, Notice, STAY, Table, html, useLoaded } from "../ui.js";
 import { t } from "../texts.js";
-import { api, curl, get } from "../api.js";
-import { field, named, shown } from "../names.js";
-import { Restore } from "./key.js";
+import { api, curl, get, keyPath } from "../api.js";
+import { named, valueOf } from "../names.js";
+import { address } from "../route.js";
+import { Glimpse } from "../value.js";
+import { Name } from "../visible.js";
+import { Title } from "./key.js";
+import { RestoreFolder } from "./restore.js";
+
+const PAGE = 25; // rows; each key among them costs a request
 
 export function Folder({ name, me, changed }) {
-  const { data, problem, reload } = useLoaded((signal) => get(`/tree?prefix=${name}&limit=1&deleted=true`, signal), [name]);
+  const [cursors, setCursors] = useState([""]); // of the pages up to the one that is shown
+  const { data, problem, reload } = useLoaded((signal) => get(`/tree?prefix=${name}&limit=${PAGE}&cursor=${cursors.at(-1)}`, signal), [name, cursors]);
   const [deletes, setDeletes] = useState(false);
   const [restores, setRestores] = useState(false);
   const done = () => {
@@ -16,18 +23,32 @@ export function Folder({ name, me, changed }) {
     changed();
   };
   return html`<article>
-    <header class="title"><a class="back" href="#/keys">← ${t("keys")}</a><h2 class="path">${shown(name)}</h2><${Copy} text=${shown(name)} label=${t("copyName")} /></header>
+    <${Title} name=${name} />
     ${problem && html`<${Notice} problem=${problem} />`}
-    ${data && html`<p class="big">${t("keysBelow", { n: data.total })}</p>`}
-    <p class="actions">
+    <div class="actions">
+      ${data && html`<p class="big">${t("keysBelow", { n: data.total })}</p>`}<span class="space"></span>
       <a class="button" href=${`#/changes//${name}`}>${t("followChanges")}</a>
-      ${me.canWrite && html`<button type="button" onClick=${() => setRestores(true)}>${t("restoreAsOf")}</button>
-        <button type="button" class="danger quiet" onClick=${() => setDeletes(true)}>${t("deleteFolder")}</button>`}
-    </p>
-    <${Curl} line=${curl("GET", `/tree?prefix=${name}`)} />
+      ${data && me.mayWriteFolder(name) && html`<button type="button" onClick=${() => setRestores(true)}>${t("restoreAsOf")}</button>
+        ${name && data.total > 0 && html`<button type="button" class="danger quiet" onClick=${() => setDeletes(true)}>${t("deleteFolder")}</button>`}`}
+    </div>
+    ${data?.children.length > 0 && html`<${Table} label=${t("folder")} heads=${["name", "value"]} kind="listing">${data.children.map((child) => {
+      const path = named(child, "path");
+      return html`<tr key=${`${path}/${child.mod_revision}`}>
+        <td class="path"><a href=${address(child.folder ? "folder" : "key", path)}><${Name} of=${path.slice(name.length) || path} /></a></td>
+        <td>${child.folder ? html`<span class="faint">${t("keysBelow", { n: child.keys })}</span>` : html`<${Stored} name=${path} />`}</td></tr>`;
+    })}<//>`}
+    ${(cursors.length > 1 || data?.next) && html`<p class="actions">
+      <button type="button" disabled=${cursors.length === 1} onClick=${() => setCursors(cursors.slice(0, -1))}>← ${t("previous")}</button>
+      <button type="button" disabled=${!data?.next || data.next === cursors.at(-1)} onClick=${() => setCursors([...cursors, data.next])}>${t("next")} →</button></p>`}
+    <${Curl} line=${curl("GET", `/keys?prefix=${name}`)} />
     ${deletes && html`<${DeleteFolder} name=${name} close=${() => setDeletes(false)} changed=${done} />`}
-    ${restores && html`<${RestoreFolder} name=${name} now=${data?.revision} close=${() => setRestores(false)} changed=${done} />`}
+    ${restores && html`<${RestoreFolder} name=${name} now=${data.revision} close=${() => setRestores(false)} changed=${done} />`}
   </article>`;
+}
+
+function Stored({ name }) {
+  const { data, problem } = useLoaded((signal) => get(keyPath("keys", name), signal), []);
+  return problem ? html`<${Notice} problem=${problem} level="note" />` : data && html`<${Glimpse} name=${name} value=${valueOf(data)} />`;
 }
 
 function DeleteFolder({ name, close, changed }) {
@@ -39,20 +60,7 @@ function DeleteFolder({ name, close, changed }) {
       changed();
     }}>
     ${problem && html`<${Notice} problem=${problem} />`}
-    ${data && html`<p>${t("theseGo", { n: data.deleted })}</p><ul class="names">${data.keys.map((key) => html`<li>${shown(named(key))}</li>`)}
+    ${data && html`<p>${t("theseGo", { n: data.deleted })}</p><ul class="names">${data.keys.map((key) => html`<li><${Name} of=${named(key)} /></li>`)}
       ${data.deleted > data.keys.length && html`<li class="faint">${t("andMore", { n: data.deleted - data.keys.length })}</li>`}</ul>`}
-  <//>`;
-}
-
-function RestoreFolder({ name, now, close, changed }) {
-  const [revision, setRevision] = useState(Math.max(1, (now ?? 2) - 1));
-  const [isChosen, choose] = useState(false);
-  if (isChosen) return html`<${Restore} wanted=${{ ...field("prefix", name), to: revision }} title=${t("restoreTitle", { key: shown(name), revision })} close=${close} changed=${changed} />`;
-  return html`<${Confirm} title=${t("restoreAsOf")} action=${t("seeChange")} close=${close} act=${async () => {
-    choose(true);
-    return STAY;
-  }}>
-    <label class="field">${t("revision")}<input type="number" min="1" max=${now} required data-first value=${revision} onInput=${(event) => setRevision(Number(event.target.value))} /></label>
-    <p class="faint">${t("restoreHint")} <a href=${`#/changes//${name}`} onClick=${close}>${t("followChanges")}</a></p>
   <//>`;
 }

@@ -3,19 +3,22 @@
 import { useEffect, useReducer, useState } from "../vendor/hooks.js";
 import { Notice, Rows, html, number, useInterval } from "../ui.js";
 import { t } from "../texts.js";
-import { shown } from "../names.js";
+import { foldersOf, letters } from "../names.js";
+import { Name, plain } from "../visible.js";
 import { Tree } from "../tree.js";
 import { go } from "../route.js";
-import { Key, NewKey } from "./key.js";
+import { Key } from "./key.js";
+import { NewKey } from "./editor.js";
 import { Folder } from "./folder.js";
 
-let tree; // one for the tab, so that it is unchanged when the user comes back
+const trees = new WeakMap(); // one for each sign-in, so that it is unchanged when the user comes back
 
 export function Keys({ route, me }) {
   const [, redraw] = useReducer((count) => count + 1, 0);
   const [problem, setProblem] = useState();
   const [adds, setAdds] = useState(false);
-  tree ??= new Tree(() => {});
+  if (!trees.has(me)) trees.set(me, new Tree());
+  const tree = trees.get(me);
   tree.changed = redraw;
   const guarded = (act) => act.then(() => setProblem(), setProblem);
   const name = route.name;
@@ -60,7 +63,7 @@ export function Keys({ route, me }) {
           changed();
         }} />${t("showDeleted")}</label>
         <span class="space"></span>
-        ${me.canWrite && html`<button type="button" class="primary" onClick=${() => setAdds(true)}>${t("newKey")}</button>`}
+        ${me.mayWriteAny && html`<button type="button" class="primary" onClick=${() => setAdds(true)}>${t("newKey")}</button>`}
       </div>
       ${problem && html`<${Notice} problem=${problem} />`}
       ${tree.partial && html`<${Notice} level="note">${t("partial")}<//>`}
@@ -77,7 +80,7 @@ export function Keys({ route, me }) {
           ? html`<${Key} key=${name} name=${name} part=${route.part} me=${me} changed=${changed} />`
           : html`<${Welcome} />`}
     </section>
-    ${adds && html`<${NewKey} prefix=${isFolder ? name : name.slice(0, name.lastIndexOf("%2F") + 3 || 0)} close=${() => setAdds(false)} changed=${changed} />`}
+    ${adds && html`<${NewKey} prefix=${isFolder ? name : foldersOf(name).at(-1) ?? ""} close=${() => setAdds(false)} changed=${changed} />`}
   </div>`;
 }
 
@@ -96,7 +99,7 @@ function Entry({ row }) {
   const isGone = !row.keys && row.deleted;
   return html`<span class=${`entry ${isGone ? "gone" : ""}`} style=${indent}>
     <span class="twist" aria-hidden="true">${row.folder ? (row.isOpen ? "▾" : "▸") : ""}</span>
-    <span class="name" title=${shown(row.name)}>${shown(row.name.slice(row.parent.length)) || shown(row.name)}</span>
+    <span class="name" title=${plain(letters(row.name))}><${Name} of=${row.name.slice(row.parent.length) || row.name} /></span>
     ${row.folder && html`<span class="count">${number(row.keys)}${row.deleted ? ` + ${number(row.deleted)} ${t("deletedShort")}` : ""}</span>`}
   </span>`;
 }
