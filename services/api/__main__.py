@@ -6,6 +6,7 @@ import asyncio
 from math import inf
 from typing import Final
 
+import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.api import assembly
 from quorate.api.calls.dispatch import Calls
 from quorate.api.calls.joining import wait_joined

@@ -10,6 +10,7 @@ import ssl
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.consensus.cluster.handover import hand_over, successor
 from quorate.consensus.cluster.snapshots import Snapshots
 from quorate.consensus.log.wal import SEGMENT_BYTES, NoSpace

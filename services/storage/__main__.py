@@ -7,6 +7,7 @@ import sqlite3
 import sys
 from pathlib import Path
 
+import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.node import logs
 from quorate.node.clock import Clock
 from quorate.node.disk import quarantine

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.node import logs
 from quorate.node.process import lifecycle
 from quorate.node.settings.config import Config
