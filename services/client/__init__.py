@@ -23,6 +23,7 @@ from quorate.client.errors import (
     NoEndpointsError,
     NotLeaderError,
     OutcomeUnknownError,
+    RestoredError,
 )
 from quorate.client.ranges import FROM_KEY, prefix_end
 from quorate.client.sync import Client
@@ -48,6 +49,7 @@ __all__ = [
     "NoEndpointsError",
     "NotLeaderError",
     "OutcomeUnknownError",
+    "RestoredError",
     "TlsFiles",
     "Txn",
     "prefix_end",

@@ -4,9 +4,9 @@ The rule of this file: never resend a request that could then be executed twice.
 
 - A read can always be resent. If an endpoint takes longer than its share of the time, another one is asked as well, and
   the first answer counts. The slow endpoint's answer is still accepted.
-- A write is resent only if it was certainly not executed: no connection, a refused stream, a member without a leader. A
-  connection that was silent for a while must answer a ping before a write is sent on it. So a frozen or disconnected
-  endpoint costs a second, and not an `OutcomeUnknownError`.
+- A write is resent only if it was certainly not executed: no connection, a refused stream, a learner, a member without
+  a leader. A connection that was silent for a while must answer a ping before a write is sent on it. So a frozen or
+  disconnected endpoint costs a second, and not an `OutcomeUnknownError`.
 """
 
 import asyncio
@@ -16,19 +16,18 @@ from dataclasses import dataclass
 from typing import Final
 
 from quorate.client import errors
-from quorate.client.calls import Lost
+from quorate.client.calls import Lost, is_passing
 from quorate.client.errors import ConnectError, EtcdError, LateError, OutcomeUnknownError
 from quorate.client.pool import Link, Pool
 
 RETRY_S: Final = 0.025  # between two attempts, plus or minus a tenth; as etcd's client
-REPEATS_MAX: Final = 100  # of a read without a deadline
+DOUBLES_AFTER: Final = 80  # attempts, so that a long outage is not met with 40 calls a second
+DOUBLINGS_MAX: Final = 4
 SHARE_S_MAX: Final = 1.5  # of one endpoint, before another is asked as well
 FRESH_S: Final = 0.3  # after its last data, a connection counts as alive for this long
 PING_S: Final = 1.0
 FOREVER: Final = float("inf")
 
-# The server rejects these before it looks at the request.
-NOT_LOOKED_AT: Final = frozenset({errors.NO_LEADER_TEXT})
 LOST_CODES: Final = frozenset({errors.UNAVAILABLE, errors.DEADLINE_EXCEEDED, errors.CANCELLED})
 
 
@@ -42,9 +41,15 @@ class Ask:
     is_stream: bool = False  # the first answer counts; the server may keep the call open behind it
 
 
+def seconds_until(deadline: float) -> float | None:
+    """The time that is left, for `asyncio.timeout`; None if there is no deadline."""
+    return None if deadline == FOREVER else max(deadline - time.monotonic(), 0.0)
+
+
 async def read(pool: Pool, ask: Ask, deadline: float) -> bytes:
     """Send a request that changes nothing, with retries, and return its answer."""
     asked: dict[asyncio.Task[bytes], Link] = {}
+    learners: set[Link] = set()
     repeats = 0
     try:
         while True:
@@ -65,13 +70,13 @@ async def read(pool: Pool, ask: Ask, deadline: float) -> bytes:
                     repeats += 1
                     if isinstance(error, LateError):
                         raise LateError(pool.reasons() or error.tried) from None
-                    if error.code != errors.UNAVAILABLE or (deadline == FOREVER and repeats >= REPEATS_MAX):
+                    if not _is_for_another(pool, link, error, learners, is_passing(error)):
                         raise error from None
                     link.rest(error.text)
                 else:
                     link.answered()
                     return answer
-            if done and not asked and not await _pause(deadline):
+            if done and not asked and not await _pause(deadline, repeats):
                 raise LateError(pool.reasons())
     finally:
         for task in asked:
@@ -80,6 +85,8 @@ async def read(pool: Pool, ask: Ask, deadline: float) -> bytes:
 
 async def write(pool: Pool, ask: Ask, deadline: float) -> bytes:
     """Send a request that must not be executed twice, and return its answer."""
+    learners: set[Link] = set()
+    repeats = 0
     while True:
         link = await pool.next(deadline)
         if not await _is_alive(link, deadline):
@@ -92,16 +99,25 @@ async def write(pool: Pool, ask: Ask, deadline: float) -> bytes:
                     raise OutcomeUnknownError(lost.code, lost.text, [link.endpoint.text]) from None
                 link.rest(lost.text)
             except EtcdError as error:
-                if error.text not in NOT_LOOKED_AT:
-                    if error.code in LOST_CODES:
+                if not _is_for_another(pool, link, error, learners, error.text == errors.NO_LEADER_TEXT):
+                    if error.code in LOST_CODES and error.text != errors.LEARNER_TEXT:
                         raise OutcomeUnknownError(error.code, error.text, [link.endpoint.text]) from None
                     raise
                 link.rest(error.text)
             else:
                 link.answered()
                 return answer
-        if not await _pause(deadline):
+        repeats += 1
+        if not await _pause(deadline, repeats):
             raise ConnectError(pool.reasons())
+
+
+def _is_for_another(pool: Pool, link: Link, error: EtcdError, learners: set[Link], otherwise: bool) -> bool:
+    """Whether to repeat a rejected call. A learner's rejection is final only if all endpoints are learners."""
+    if error.text != errors.LEARNER_TEXT:
+        return otherwise
+    learners.add(link)
+    return len(learners) < len(pool.links)
 
 
 async def _exchange(link: Link, ask: Ask, deadline: float) -> bytes:
@@ -109,12 +125,11 @@ async def _exchange(link: Link, ask: Ask, deadline: float) -> bytes:
     if channel is None:
         raise Lost(errors.UNAVAILABLE, link.reason or "the connection was lost", unsent=True)
     loop = asyncio.get_running_loop()
-    left_s = None if deadline == FOREVER else max(deadline - time.monotonic(), 0.0)
-    call = await channel.call(ask.path, ask.metadata, left_s, keeps_all=True)
+    call = await channel.call(ask.path, ask.metadata, deadline, keeps_all=True)
     doubting = loop.call_later(SHARE_S_MAX, channel.doubt)
     try:
         call.send(ask.body, ends=True)
-        async with asyncio.timeout(left_s):
+        async with asyncio.timeout(seconds_until(deadline)):
             return await (call.receive() if ask.is_stream else call.answer()) or b""
     except TimeoutError:
         raise LateError([f"{link.endpoint.text}: no answer"]) from None
@@ -132,9 +147,10 @@ async def _is_alive(link: Link, deadline: float) -> bool:
     return now - channel.heard_at < FRESH_S or await channel.answers(min(PING_S, max(deadline - now, 0.0)))
 
 
-async def _pause(deadline: float) -> bool:
+async def _pause(deadline: float, repeats: int) -> bool:
     """Wait briefly before the next attempt. Returns False if no time is left."""
-    wait_s = RETRY_S * random.uniform(0.9, 1.1)  # noqa: S311 - spreads clients, guards nothing
+    wait_s: float = RETRY_S * 2 ** min(repeats // DOUBLES_AFTER, DOUBLINGS_MAX)
+    wait_s *= random.uniform(0.9, 1.1)  # noqa: S311 - spreads clients, guards nothing
     left_s = deadline - time.monotonic()
     await asyncio.sleep(max(min(wait_s, left_s), 0.0))
     return wait_s < left_s

@@ -31,6 +31,18 @@ class Lost(EtcdError):
         self.unsent = unsent
 
 
+def is_passing(error: EtcdError) -> bool:
+    """Whether a call that changes nothing may succeed if it is repeated. Proxies end calls in all of these ways."""
+    return error.code == errors.UNAVAILABLE or (
+        isinstance(error, Lost) and error.code in (errors.INTERNAL, errors.CANCELLED)
+    )
+
+
+def is_grpc(headers: dict[str, str]) -> bool:
+    """Whether the first headers of an answer announce gRPC messages, and not a web page."""
+    return headers.get(":status") == "200" and headers.get("content-type", "").startswith("application/grpc")
+
+
 class Call:
     """The messages of one call. `receive` returns them in order, and None when the call succeeded and is over."""
 
@@ -117,11 +129,15 @@ class Call:
         """Process the trailers, which hold the server's status."""
         status = fields.get("grpc-status")
         if status is None:
-            http = fields.get(":status", "")
-            code = HTTP_CODES.get(http, errors.UNKNOWN)
-            self.end(Lost(code, f"the server is no gRPC server: HTTP status {http or 'missing'}"))
+            if is_grpc(fields) or ":status" not in fields:
+                self.end(Lost(errors.INTERNAL, "the server ended the call without a status"))
+            else:
+                http = fields[":status"]
+                self.end(
+                    Lost(HTTP_CODES.get(http, errors.UNKNOWN), f"the server is no gRPC server: HTTP status {http}")
+                )
         elif status == "0":
-            self.end(None)
+            self.end(Lost(errors.INTERNAL, "the server ended the call within a message") if self._partial else None)
         else:
             code = int(status) if status.isascii() and status.isdigit() else errors.UNKNOWN
             self.end(errors.named(code, unquote(fields.get("grpc-message", "")) or f"status {code}"))

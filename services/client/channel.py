@@ -3,6 +3,7 @@
 A frozen or disconnected peer does not close its connection, so only time reveals it. While calls are open, the client
 pings a connection that was silent for `keepalive_time_s`, and closes it if the ping is not answered. etcd and Quorate
 disconnect a client that pings more often than every 5 s, but any data from them allows one ping at once.
+On a slow link a ping waits behind other bytes, so the time for its answer begins when those have passed.
 """
 
 from __future__ import annotations
@@ -10,17 +11,23 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
+from collections import deque
+from collections.abc import MutableSequence
 from functools import partial
+from math import ceil, inf
 from typing import Any, Final, cast
 
 from quorate.client import errors, http2
-from quorate.client.calls import Call, Lost
+from quorate.client.calls import Call, Lost, is_grpc
 from quorate.client.endpoints import ChannelOptions
 from quorate.client.http2 import Data, GoneAway, Headers, Pong, ProtocolError, Reset, Session, Settled
 from quorate.client.tls import explain
 
 USER_AGENT: Final = "quorate-client"
 PING_MIN_S: Final = 5.1  # the servers' least time between two pings, and a margin
+SLOWEST_BYTES_PER_S: Final = 32_000  # of a link that is not taken for dead while it sends a large request
+TIMEOUT_UNITS: Final = (("m", 0.001), ("S", 1), ("M", 60), ("H", 3600))
+TIMEOUT_AMOUNT_MAX: Final = 99_999_999  # grpc-timeout has at most eight digits
 
 
 class Channel(asyncio.Protocol):
@@ -41,26 +48,38 @@ class Channel(asyncio.Protocol):
         self._blocks: dict[tuple[str, tuple[tuple[str, str], ...]], bytes] = {}
         self._pinged_at: float | None = None  # when the unanswered ping was sent
         self._ping_again_at = 0.0
-        self._pongs: list[asyncio.Future[None]] = []
+        self._sent_until = 0.0  # when the slowest link would have delivered all bytes that were written
+        self._probes: list[asyncio.Future[None]] = []  # writes that wait for a sign of life
         self._watch: asyncio.TimerHandle | None = None
-        self._places: list[asyncio.Future[None]] = []  # calls that wait because the server limits concurrent streams
+        self._places: deque[asyncio.Future[None]] = deque()  # calls that wait at the limit of streams
         self._reason = "the connection was closed"
+        self._farewell = ""  # the text of the server's GOAWAY
 
     # --- for callers ---
 
+    @property
+    def calls(self) -> int:
+        """The number of open calls."""
+        return len(self._calls)
+
+    @property
+    def calls_max(self) -> int:
+        """The server's limit of open calls."""
+        return self._session.streams_max
+
     async def call(
-        self, path: str, metadata: tuple[tuple[str, str], ...], timeout_s: float | None = None, keeps_all: bool = False
+        self, path: str, metadata: tuple[tuple[str, str], ...], deadline: float = inf, keeps_all: bool = False
     ) -> Call:
-        """Start a call. Raises Lost, with `unsent`, if the connection is closed."""
-        while self.is_open and len(self._calls) >= self._session.streams_max:
-            place = self.loop.create_future()
-            self._places.append(place)
-            await place
+        """Start a call that the server ends at the deadline. Raises Lost, with `unsent`, if the connection is closed or
+        has no free stream in time.
+        """
+        while self.is_open and self.calls >= self.calls_max:
+            await self._wait_for_place(deadline)
         if not self.is_open:
             raise Lost(errors.UNAVAILABLE, self._reason, unsent=True)
         block = self._block(path, metadata)
-        if timeout_s is not None:
-            block += http2.header_block((("grpc-timeout", f"{max(int(timeout_s * 1000), 1)}m"),))
+        if deadline != inf:
+            block += http2.header_block((("grpc-timeout", grpc_timeout(deadline - time.monotonic())),))
         call = Call(self, self._session.open(block), keeps_all)
         self._calls[call.stream_id] = call
         if self._watch is None:
@@ -84,27 +103,23 @@ class Channel(asyncio.Protocol):
         self._session.close(stream_id, reset)
         if self._calls.pop(stream_id, None) is not None:
             self._flush()
-            while self._places:
-                place = self._places.pop(0)
-                if not place.done():  # else its caller has cancelled
-                    place.set_result(None)
-                    break
+            self._offer_place()
         if not self._calls and not self.is_open and self._transport is not None:
             self._transport.close()
 
     async def answers(self, within_s: float) -> bool:
-        """Whether the peer answers a ping in time. Pings even if data arrived a moment ago."""
-        if not self.is_open:
-            return False
-        pong = self.loop.create_future()
-        self._pongs.append(pong)
-        self._ping()
-        await asyncio.wait((pong,), timeout=within_s)
-        return pong.done() and self.is_open
+        """Whether the peer sends anything in time after a ping. While no ping is allowed, the last answer counts."""
+        self.doubt()
+        if self.is_open and self._pinged_at is not None:
+            probe = self.loop.create_future()
+            self._probes.append(probe)
+            await asyncio.wait((probe,), timeout=within_s)
+            return probe.done() and self.is_open
+        return self.is_open
 
     def doubt(self) -> None:
-        """A call takes longer than expected: ping now, and close the connection if there is no answer."""
-        if self._pinged_at is None and time.monotonic() >= self._ping_again_at:
+        """Ping now if that is allowed, and close the connection if there is no answer."""
+        if time.monotonic() >= self._ping_again_at and (self.is_open or self._calls):
             self._ping()
 
     def close(self, reason: str = "the client was closed") -> None:
@@ -125,6 +140,7 @@ class Channel(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self.heard_at = time.monotonic()
+        _release(self._probes)
         try:
             events = self._session.receive(data)
         except ProtocolError as error:
@@ -139,7 +155,7 @@ class Channel(asyncio.Protocol):
         if not self.opened.done() and not self._secure:
             closed += " before it said anything; if it wants TLS, write https://"
         reason = explain(error) if isinstance(error, ssl.SSLError) else str(error or closed)
-        self._end(self._session.leftover() or reason)
+        self._end(self._session.leftover() or self._farewell or reason)
 
     def _take(self, event: http2.Event) -> None:
         match event:
@@ -147,13 +163,13 @@ class Channel(asyncio.Protocol):
                 if (call := self._calls.get(stream_id)) is not None:
                     self._ping_again_at = 0.0  # received data allows a ping
                     call.take(payload, size)
-                    if ends:  # without trailers: no gRPC server ends a call like this
-                        self.forget(stream_id)
-                        call.finish({})
+                    if ends:  # as HAProxy does when it loses the member
+                        self.forget(stream_id, reset=True)
+                        call.end(Lost(errors.INTERNAL, "server closed the stream without sending trailers"))
             case Headers(stream_id, fields, ends):
                 if (call := self._calls.get(stream_id)) is not None:
-                    self._ping_again_at = 0.0
-                    if ends or fields.get(":status", "200") != "200":
+                    self._ping_again_at = self._sent_until = 0.0
+                    if ends or not is_grpc(fields):
                         self.forget(stream_id, reset=not ends)
                         call.finish(fields)
             case Reset(stream_id, code):
@@ -161,6 +177,7 @@ class Channel(asyncio.Protocol):
                     self.forget(stream_id)
                     call.reset(code)
             case GoneAway(last_stream_id, code, text):
+                self._farewell = text
                 self._retire(f"the server takes no more calls{f': {text}' if text else ''}")
                 for stream_id in [each for each in self._calls if each > last_stream_id]:
                     call = self._calls[stream_id]
@@ -168,10 +185,7 @@ class Channel(asyncio.Protocol):
                     call.end(Lost(errors.UNAVAILABLE, self._reason, unsent=True))
             case Pong():
                 self._pinged_at = None
-                for pong in self._pongs:
-                    if not pong.done():
-                        pong.set_result(None)
-                self._pongs.clear()
+                self._sent_until = 0.0
             case Settled():
                 self.is_open = self.is_open or not self.opened.done()
                 if not self.opened.done():
@@ -199,12 +213,29 @@ class Channel(asyncio.Protocol):
             self._watch.cancel()
             self._watch = None
 
+    async def _wait_for_place(self, deadline: float) -> None:
+        place = self.loop.create_future()
+        self._places.append(place)
+        try:
+            async with asyncio.timeout(None if deadline == inf else deadline - time.monotonic()):
+                await place
+        except BaseException as error:
+            if not place.cancelled():  # the place was offered in the same turn
+                self._offer_place()
+            if isinstance(error, TimeoutError):
+                raise Lost(errors.UNAVAILABLE, f"all {self.calls_max} streams are in use", unsent=True) from None
+            raise
+
+    def _offer_place(self) -> None:
+        while self._places:
+            place = self._places.popleft()
+            if not place.done():  # else its caller has cancelled
+                place.set_result(None)
+                return
+
     def _release_places(self) -> None:
-        for waiter in (*self._places, *self._pongs):
-            if not waiter.done():
-                waiter.set_result(None)
-        self._places.clear()
-        self._pongs.clear()
+        _release(self._places)
+        _release(self._probes)
 
     def _ping(self) -> None:
         if self._pinged_at is None:
@@ -221,7 +252,7 @@ class Channel(asyncio.Protocol):
         now = time.monotonic()
         self._watch = None
         if self._pinged_at is not None:
-            due_at = self._pinged_at + self._options.keepalive_timeout_s
+            due_at = max(self._pinged_at, self.heard_at, self._sent_until) + self._options.keepalive_timeout_s
             if now >= due_at:
                 self.close(f"nothing came back for {now - self.heard_at:.1f} s")
                 return
@@ -238,6 +269,8 @@ class Channel(asyncio.Protocol):
         out = self._session.take_out()
         if out and self._transport is not None and not self._transport.is_closing():
             self._transport.write(out)
+            if len(out) >= http2.FRAME_BYTES:
+                self._sent_until = max(self._sent_until, time.monotonic()) + len(out) / SLOWEST_BYTES_PER_S
 
     def _block(self, path: str, metadata: tuple[tuple[str, str], ...]) -> bytes:
         known = self._blocks.get((path, metadata))
@@ -248,6 +281,21 @@ class Channel(asyncio.Protocol):
             known = http2.header_block((*self._fixed, (":path", path), *content, *metadata))
             self._blocks[path, metadata] = known
         return known
+
+
+def grpc_timeout(seconds: float) -> str:
+    """A time limit in the finest unit that can express it."""
+    for unit, unit_s in TIMEOUT_UNITS:
+        if seconds / unit_s <= TIMEOUT_AMOUNT_MAX:
+            return f"{max(ceil(seconds / unit_s), 1)}{unit}"
+    return f"{TIMEOUT_AMOUNT_MAX}H"
+
+
+def _release(waiters: MutableSequence[asyncio.Future[None]]) -> None:
+    for waiter in waiters:
+        if not waiter.done():
+            waiter.set_result(None)
+    waiters.clear()
 
 
 async def connect(

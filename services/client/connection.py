@@ -4,13 +4,13 @@ import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar
 
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 
 from quorate.client import attempts, errors, methods
-from quorate.client.attempts import FOREVER, Ask
+from quorate.client.attempts import FOREVER, RETRY_S, Ask, seconds_until
 from quorate.client.calls import Call, Lost
 from quorate.client.endpoints import ChannelOptions, Endpoint
 from quorate.client.errors import ClosedError, EtcdError
@@ -87,20 +87,33 @@ class Connection:
         """The user's token, fetched if necessary; None without a user or while the cluster has auth disabled."""
         if self._user is None or self._token is not None:
             return self._token or None
-        async with self._pool().signing_in:
+        deadline = FOREVER if deadline is None else deadline
+        signing_in = self._pool().signing_in
+        async with self._until(deadline):  # another call may sign in, with a later deadline
+            await signing_in.acquire()
+        try:
             if self._token is None:
-                self._token = await self._authenticate(FOREVER if deadline is None else deadline)
+                self._token = await self._authenticate(deadline)
+        finally:
+            signing_in.release()
         return self._token or None
+
+    async def connect(self, deadline: float) -> None:
+        """Wait until an endpoint is connected; ConnectError if none is before the deadline."""
+        await self._pool().next(deadline)
 
     async def stream(self, path: str, hasleader: bool = False, timeout_s: float | None = None) -> Call:
         """Start a stream in both directions, at the next endpoint."""
         deadline = self.deadline(timeout_s)
         metadata = _metadata(await self.sign_in(deadline))
+        pool = self._pool()
         while True:
-            link = await self._pool().next(deadline)
-            if link.ready is not None:
-                with suppress(Lost):  # it was lost just now
-                    return await link.ready.call(path, (*metadata, *((HAS_LEADER,) if hasleader else ())))
+            link = await pool.next(deadline)
+            async with self._until(deadline):
+                if (channel := await pool.for_stream(link)) is not None:
+                    with suppress(Lost):  # it was lost just now
+                        return await channel.call(path, (*metadata, *((HAS_LEADER,) if hasleader else ())))
+                await asyncio.sleep(RETRY_S)
 
     def watching(self, request: rpc.WatchRequest) -> bytes:
         """Encode a request of a watcher."""
@@ -114,7 +127,8 @@ class Connection:
         self, path: str, request: bytes, decode: Callable[[bytes], T], timeout_s: float | None = None
     ) -> AsyncIterator[T]:
         """The answers of a streaming call. The server waits while they are not read."""
-        return _messages(await self.stream(path), request, decode, timeout_s)
+        ends_at = None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
+        return _messages(await self.stream(path, timeout_s=timeout_s), request, decode, ends_at)
 
     def forget_token(self, error: EtcdError) -> bool:
         """Handle a failed stream: drop the token if it was the reason. Returns whether to retry with a new one."""
@@ -146,11 +160,22 @@ class Connection:
             pool = self._pools[loop] = Pool(self._endpoints, self._tls, self._options)
         return pool
 
+    @asynccontextmanager
+    async def _until(self, deadline: float) -> AsyncIterator[None]:
+        """Limit a wait in which nothing is sent."""
+        try:
+            async with asyncio.timeout(seconds_until(deadline)):
+                yield
+        except TimeoutError:
+            raise errors.ConnectError(self._pool().reasons()) from None
+
     async def _ask(self, method: Method[Q, A], body: bytes, metadata: Metadata, deadline: float) -> A:
         ask = Ask(method.path, body, metadata, method.is_stream)
         bring = attempts.read if method.is_read else attempts.write
         try:
             return method.decode(await bring(self._pool(), ask, deadline))
+        except DecodeError:
+            raise EtcdError(errors.INTERNAL, "the server's answer is no message of etcd's API") from None
         except EtcdError:
             if self._is_closed:
                 raise ClosedError from None
@@ -180,9 +205,8 @@ class Connection:
 
 
 async def _messages(
-    call: Call, request: bytes, decode: Callable[[bytes], T], timeout_s: float | None
+    call: Call, request: bytes, decode: Callable[[bytes], T], ends_at: float | None
 ) -> AsyncIterator[T]:
-    ends_at = None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
     try:
         call.send(request, ends=True)
         while True:

@@ -90,8 +90,8 @@ class AccessError(EtcdError, PermissionError):
 class ClosedError(EtcdError):
     """The client was closed before this call."""
 
-    def __init__(self) -> None:
-        super().__init__(CANCELLED, "the client is closed; make a new one")
+    def __init__(self, text: str = "the client is closed; make a new one") -> None:
+        super().__init__(CANCELLED, text)
 
 
 class ForkedError(EtcdError):
@@ -116,6 +116,16 @@ class CompactedError(EtcdError):
     def __init__(self, compact_revision: int = 0) -> None:
         super().__init__(OUT_OF_RANGE, COMPACTED_TEXT)
         self.compact_revision = compact_revision
+
+
+class RestoredError(CompactedError):
+    """The cluster under a watcher was restored from a backup or replaced, so its history is not the one that the
+    watcher has reported. Read everything again, as after a compaction.
+    """
+
+    def __init__(self) -> None:
+        EtcdError.__init__(self, OUT_OF_RANGE, "the cluster was restored from a backup or replaced by another one")
+        self.compact_revision = 0
 
 
 class LeaseExpiredError(EtcdError):

@@ -41,8 +41,11 @@ class Watch(Bound):
         if self._portal.is_closed:
             raise ClosedError
         self._check_process()
-        with suppress(ClosedError):  # closing the client ends its watches
+        try:
             yield from self._portal.iterate(self._watch)
+        except ClosedError:
+            if not self._portal.is_closed:  # closing the client ends its watches quietly, a dead loop does not
+                raise
 
     def request_progress(self) -> None:
         """Request a response with this watcher's progress."""

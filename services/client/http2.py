@@ -24,8 +24,9 @@ STREAM_ID_LAST: Final = 2**31 - 3
 
 DATA, HEADERS, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 5, 6, 7, 8, 9
 END_STREAM, ACK, END_HEADERS, PADDED, PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
-ENABLE_PUSH, STREAMS_MAX, INITIAL_WINDOW, FRAME_MAX = 0x2, 0x3, 0x4, 0x5
+HEADER_TABLE, ENABLE_PUSH, STREAMS_MAX, INITIAL_WINDOW, FRAME_MAX = 0x1, 0x2, 0x3, 0x4, 0x5
 CANCEL: Final = 8
+NO_TABLE: Final = b"\x20"  # sets the size of the dynamic table to 0: RFC 7541, section 6.3
 
 _FRAME: Final = struct.Struct(">HBBBL")
 _WORD: Final = struct.Struct(">L")
@@ -136,6 +137,7 @@ class Session:
         self._frame_max = FRAME_BYTES
         self._consumed = 0
         self._rest = b""
+        self._table_update = b""  # owed to a server that has changed the size of its table: RFC 7541, section 4.2
         self._block: tuple[int, int, bytearray] | None = None  # an incomplete header block: stream, flags, bytes
         settings = struct.pack(">HLHL", ENABLE_PUSH, 0, INITIAL_WINDOW, STREAM_WINDOW)
         self._out = [
@@ -150,6 +152,7 @@ class Session:
         self._next_id += 2
         self.is_exhausted = self._next_id > STREAM_ID_LAST
         self._streams[stream_id] = _Stream(self._stream_window)
+        block, self._table_update = self._table_update + block, b""
         first, rest = block[:FRAME_BYTES], block[FRAME_BYTES:]
         self._out.append(_frame(HEADERS, 0 if rest else END_HEADERS, stream_id, first))
         while rest:
@@ -269,6 +272,8 @@ class Session:
         for name, value in struct.iter_unpack(">HL", payload):
             if name == STREAMS_MAX:
                 self.streams_max = value
+            elif name == HEADER_TABLE:
+                self._table_update = NO_TABLE
             elif name == FRAME_MAX:
                 self._frame_max = value
             elif name == INITIAL_WINDOW:

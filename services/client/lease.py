@@ -7,15 +7,17 @@ from contextlib import suppress
 from typing import Any, Final, Self, TypeVar
 
 from quorate.client import errors, methods
-from quorate.client.attempts import FOREVER
+from quorate.client.attempts import FOREVER, seconds_until
 from quorate.client.connection import Connection
-from quorate.client.errors import EtcdError, LeaseExpiredError, OutcomeUnknownError
+from quorate.client.errors import ClosedError, EtcdError, LeaseExpiredError, OutcomeUnknownError
 from quorate.proto import rpc_pb2 as rpc
 
 T = TypeVar("T")
 
 RETRY_S: Final = 0.1
 ANSWER_S_MIN: Final = 1.0  # an election takes about as long
+CHECK_S: Final = 1.0  # between two looks at the clock: timers stand still while the machine sleeps
+REVOKE_S: Final = 3.0  # at the end of a block, for a client without a time limit
 SLEEPLESS: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", None)
 
 
@@ -55,15 +57,17 @@ class AsyncLease:
     client.
     """
 
-    def __init__(self, connection: Connection, lease_id: int, ttl_s: int) -> None:
+    def __init__(self, connection: Connection, lease_id: int, ttl_s: int, asked_at: float | None = None) -> None:
         self.lease_id = lease_id
         self.ttl_s = ttl_s  # as granted
         self.lost = asyncio.Event()
         self.held: dict[bytes, int] = {}  # create revisions of the locks and leaderships on this lease, by key
         self.leaving: dict[bytes, asyncio.Task[None]] = {}  # running deletions of places that were given up
         self._connection = connection
-        self._valid_until = now() + ttl_s
+        self._valid_until = (now() if asked_at is None else asked_at) + ttl_s
         self._renewing = asyncio.create_task(self._renew())
+        self._expiry = asyncio.get_running_loop().call_soon(self._expire)
+        self._renewing.add_done_callback(self._end)
 
     @classmethod
     async def grant(cls, connection: Connection, ttl_s: int, lease_id: int = 0, timeout_s: float | None = None) -> Self:
@@ -75,24 +79,22 @@ class AsyncLease:
         deadline = connection.deadline(timeout_s)
         while True:
             asked = now()
-            left_s = None if deadline == FOREVER else max(deadline - time.monotonic(), 0.0)
             try:
-                granted = await connection.call(methods.LEASE_GRANT, request, left_s)
+                granted = await connection.call(methods.LEASE_GRANT, request, seconds_until(deadline))
             except OutcomeUnknownError:
                 if lease_id or time.monotonic() >= deadline:
                     raise
                 await asyncio.sleep(RETRY_S)
             else:
-                lease = cls(connection, granted.ID, granted.TTL)
-                lease._valid_until = asked + granted.TTL
-                return lease
+                return cls(connection, granted.ID, granted.TTL, asked)
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        with suppress(EtcdError):  # unreachable: the lease expires by itself
-            await self.revoke()
+        with suppress(EtcdError, TimeoutError):  # unreachable: the lease expires by itself
+            async with asyncio.timeout(REVOKE_S if self._connection.deadline(None) == FOREVER else None):
+                await self.revoke()
 
     @property
     def is_alive(self) -> bool:
@@ -136,24 +138,31 @@ class AsyncLease:
                 raise
         self.lost.set()
 
-    async def _renew(self) -> None:
-        try:
-            await asyncio.sleep(min(self.ttl_s / 3, self._valid_until - now()))
-            while (left_s := self._valid_until - now()) > 0:
-                sent = now()
-                try:
-                    answer = await renew(
-                        self._connection, self.lease_id, min(left_s, max(self.ttl_s / 3, ANSWER_S_MIN))
-                    )
-                except LeaseExpiredError:
-                    return
-                except EtcdError:
-                    await asyncio.sleep(min(RETRY_S, left_s))
-                    continue
-                self._valid_until = sent + answer.TTL
-                await asyncio.sleep(answer.TTL / 3)
-        finally:
+    def _expire(self) -> None:
+        """End the lease by the clock, whatever its renewal waits for."""
+        if (left_s := self._valid_until - now()) > 0:
+            self._expiry = asyncio.get_running_loop().call_later(min(left_s, CHECK_S), self._expire)
+        else:
             self.lost.set()
+            self._renewing.cancel()
+
+    def _end(self, _renewing: object) -> None:
+        self._expiry.cancel()
+        self.lost.set()
+
+    async def _renew(self) -> None:
+        await asyncio.sleep(self._valid_until - now() - self.ttl_s * 2 / 3)
+        while True:
+            sent = now()
+            try:
+                answer = await renew(self._connection, self.lease_id, max(self.ttl_s / 3, ANSWER_S_MIN))
+            except (LeaseExpiredError, ClosedError):
+                return
+            except EtcdError:
+                await asyncio.sleep(RETRY_S)
+                continue
+            self._valid_until = sent + answer.TTL
+            await asyncio.sleep(sent + answer.TTL / 3 - now())
 
 
 class Granting(Coroutine[Any, Any, AsyncLease]):

@@ -175,6 +175,9 @@ class NamespacedConnection(Connection):
     async def sign_in(self, deadline: float | None = None) -> str | None:
         return await self._outer.sign_in(deadline)
 
+    async def connect(self, deadline: float) -> None:
+        await self._outer.connect(deadline)
+
     async def stream(self, path: str, hasleader: bool = False, timeout_s: float | None = None) -> Call:
         return await self._outer.stream(path, hasleader, timeout_s)
 

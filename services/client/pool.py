@@ -3,6 +3,9 @@
 An endpoint is connected at its first use. After a failure it is reconnected in the background, with growing pauses,
 while the others serve. So a dead member delays no call. An endpoint that was slow or had no leader rests: it is used
 again if no other is better, or after a while.
+
+Servers and proxies limit the streams of a connection. Watchers and downloads get half of them, and further connections
+beyond that, so that short calls and lease renewals never wait for a watcher to end.
 """
 
 import asyncio
@@ -18,14 +21,13 @@ from typing import Final
 
 from quorate.client.channel import Channel, connect
 from quorate.client.endpoints import ChannelOptions, Endpoint
-from quorate.client.errors import ConnectError
-from quorate.client.tls import TlsFiles, explain
+from quorate.client.errors import ClosedError, ConnectError
+from quorate.client.tls import RenewedContext, TlsFiles, explain
 
 STAGGER_S: Final = 0.25  # between connecting to one endpoint and the next: RFC 8305
 PAUSE_S_MIN: Final = 0.025
 PAUSE_S_MAX: Final = 1.0
 REST_S: Final = 5.0
-GIVE_UP_S: Final = 5.0  # time to find an endpoint for calls without a limit
 log: Final = logging.getLogger("quorate.client")
 
 
@@ -35,6 +37,8 @@ class Link:
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
         self.channel: Channel | None = None
+        self.further: list[Channel] = []  # for streams only
+        self.extending = asyncio.Lock()
         self.dialling: asyncio.Task[None] | None = None
         self.reason = ""  # why the endpoint failed last
         self.is_new = True
@@ -97,7 +101,8 @@ class Pool:
         self.pid = os.getpid()
         self._tls = tls
         self._options = options
-        self._secured: ssl.SSLContext | None = None  # created with the first endpoint that needs it
+        self._secured = RenewedContext(tls or TlsFiles())
+        self._is_closed = False
         self._turn = -1
         self._channels: weakref.WeakSet[Channel] = weakref.WeakSet()  # also connections that the server is closing
 
@@ -106,22 +111,34 @@ class Pool:
 
         OSError if the TLS files cannot be used.
         """
-        gives_up_at = min(deadline, time.monotonic() + GIVE_UP_S) if deadline == float("inf") else deadline
         while True:
+            if self._is_closed:
+                raise ClosedError
             order = self._order()
             link = next((link for link in order if not link.rests and (link.ready or link.is_new)), None)
             link = link or next((link for link in order if link.ready), None)
             self._redial()
             if link is None:
-                await self._wait(gives_up_at, None)
+                await self._wait(deadline, None)
             elif link.ready:
                 return link
             else:
                 self._dial(link)
-                await self._wait(min(gives_up_at, time.monotonic() + STAGGER_S), link)
+                await self._wait(min(deadline, time.monotonic() + STAGGER_S), link)
                 link.is_new = False
-            if time.monotonic() >= gives_up_at and not any(link.ready for link in self.links):
+            if time.monotonic() >= deadline and not any(link.ready for link in self.links):
                 raise ConnectError(self.reasons())
+
+    async def for_stream(self, link: Link) -> Channel | None:
+        """A connection to the link's endpoint with room for a long stream; None if a further one cannot be opened."""
+        async with link.extending:
+            if (first := link.ready) is None or first.calls < first.calls_max // 2:
+                return first
+            link.further = [channel for channel in link.further if channel.is_open]
+            channel = next((each for each in link.further if each.calls < max(each.calls_max, 1)), None)
+            if channel is None and (channel := await self._open(link, self._context(link.endpoint))):
+                link.further.append(channel)
+            return channel
 
     def other(self, asked: Collection[Link]) -> Link | None:
         """A connected link that was not asked yet. Starts connecting the others meanwhile."""
@@ -138,6 +155,7 @@ class Pool:
 
     def close(self) -> None:
         """Close all connections; open calls fail."""
+        self._is_closed = True
         for link in self.links:
             if link.dialling is not None:
                 link.dialling.cancel()
@@ -159,19 +177,28 @@ class Pool:
             link.dialling = asyncio.create_task(self._connect(link, tls))
 
     async def _connect(self, link: Link, tls: ssl.SSLContext | None) -> None:
+        try:
+            if channel := await self._open(link, tls):
+                link.connected(channel)
+        finally:
+            link.dialling = None
+
+    async def _open(self, link: Link, tls: ssl.SSLContext | None) -> Channel | None:
         target = link.endpoint.target
         authority = "localhost" if target.startswith("unix:") else target
         name = self._tls.server_name if self._tls else None
         try:
             channel = await connect(target, authority, tls, name, self._options)
-            self._channels.add(channel)
-            link.connected(channel)
         except TimeoutError:
             link.failed(f"no answer within {self._options.dial_timeout_s:g} s")
         except (OSError, ValueError) as error:  # ValueError: a name that IDNA or TLS cannot encode
             link.failed(_reason(error))
-        finally:
-            link.dialling = None
+        else:
+            self._channels.add(channel)
+            if self._is_closed:
+                channel.close()
+            return channel
+        return None
 
     async def _wait(self, until: float, awaited: Link | None) -> None:
         """Wait until a connection attempt ends or a pause is over."""
@@ -190,11 +217,7 @@ class Pool:
 
     def _context(self, endpoint: Endpoint) -> ssl.SSLContext | None:
         secure = self._tls is not None if endpoint.secure is None else endpoint.secure
-        if not secure:
-            return None
-        if self._secured is None:
-            self._secured = (self._tls or TlsFiles()).context()
-        return self._secured
+        return self._secured.current() if secure else None
 
 
 def _reason(error: Exception) -> str:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Self
 
 from quorate.client.aio import LOCK_TTL_S, TIMEOUT_S, AsyncClient
 from quorate.client.endpoints import ChannelOptions
+from quorate.client.errors import ClosedError
 from quorate.client.held import Election, Lease, Lock, View, Watch
 from quorate.client.lease import AsyncLease
 from quorate.client.portal import Portal
@@ -57,7 +58,8 @@ class Client(Calls):
         """Close all connections; watchers and leases of this client end, and later calls raise ClosedError."""
         if self._owns_portal and not self._portal.is_closed:
             if self._portal.loop is not None:
-                self._portal.run(self._client.close())
+                with suppress(ClosedError):  # the loop has stopped
+                    self._portal.run(self._client.close())
             self._portal.close()
 
     def namespace(self, prefix: Key) -> Client:

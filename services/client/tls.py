@@ -2,6 +2,7 @@
 
 import codecs
 import errno
+import logging
 import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -102,6 +103,32 @@ class TlsFiles:
             except ssl.SSLError:
                 raise OSError(errno.EINVAL, "no certificate in PEM", cert) from None
             raise OSError(errno.EINVAL, "no private key in PEM", key) from None
+
+
+class RenewedContext:
+    """The TLS context of files that may be replaced while the program runs."""
+
+    def __init__(self, files: TlsFiles, alpn: Sequence[str] = ALPN) -> None:
+        self._files = files
+        self._alpn = alpn
+        self._contents: list[bytes] = []
+        self._context: ssl.SSLContext | None = None
+
+    def current(self) -> ssl.SSLContext:
+        """The context of the files as they are now; the same object while they are unchanged.
+
+        While the files are unusable, as in the middle of a renewal, the last context stays. OSError if there is none.
+        """
+        files = self._files
+        try:
+            contents = [Path(path).read_bytes() for path in (files.ca, files.cert, files.key) if path]
+            if self._context is None or contents != self._contents:
+                self._context, self._contents = files.context(self._alpn), contents
+        except OSError as error:
+            if self._context is None:
+                raise
+            logging.getLogger("quorate.client").warning("the TLS files cannot be loaded again: %s", error)
+        return self._context
 
 
 def explain(error: ssl.SSLError) -> str:

@@ -1,8 +1,8 @@
 """A live copy of everything below a prefix: read once, then updated by a watcher.
 
-The watcher starts at the revision after the read, so there is no gap. If history that it needs is compacted, everything
-is read again and compared with the copy. The differences are reported like watched changes, without the values in
-between.
+The watcher starts at the revision after the read, so there is no gap. If history that it needs is compacted, or the
+cluster is restored from a backup, everything is read again and compared with the copy. The differences are reported
+like watched changes, without the values in between.
 """
 
 from __future__ import annotations
@@ -14,8 +14,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from quorate.client.errors import ClosedError, CompactedError, EtcdError, LateError
-from quorate.client.ranges import Key, as_bytes, as_text
+from quorate.client.ranges import Key, as_bytes, as_text, prefix_range
+from quorate.client.watching import AsyncWatch
 from quorate.proto.kv_pb2 import Event, KeyValue
+from quorate.proto.rpc_pb2 import ResponseHeader, WatchCreateRequest
 
 if TYPE_CHECKING:
     from quorate.client.aio import AsyncClient
@@ -50,7 +52,7 @@ class Copy:
         changes = [Change(key, None, kv.value, revision) for key, kv in self.kvs.items() if key not in fresh]
         for key, kv in fresh.items():
             old = self.kvs.get(key)
-            if old is None or old.mod_revision != kv.mod_revision:
+            if old != kv:  # after a restore, the same revision can have another value
                 changes.append(Change(key, kv.value, old.value if old else None, kv.mod_revision))
         self.kvs = fresh
         self.revision = revision
@@ -84,6 +86,7 @@ class AsyncView(Mapping[str, bytes]):
         self._client = client
         self._prefix = as_bytes(prefix)
         self._copy = Copy(self._prefix)
+        self._read_at = ResponseHeader()
         self._callbacks: list[Callable[[Change], object]] = []
         self._listeners: list[Callable[[], object]] = []
         self._changed = asyncio.Event()
@@ -165,14 +168,16 @@ class AsyncView(Mapping[str, bytes]):
                 kvs = [kv async for kv in self._client.scan(self._prefix, revision=revision)]
             except CompactedError:
                 continue
+            self._read_at = first.header
             self._tell(self._copy.replace(kvs, revision))
             return
 
     async def _follow(self) -> None:
         while True:
             try:
-                start = self._copy.revision + 1
-                async with self._client.watch_prefix(self._prefix, start_revision=start, progress_notify=True) as watch:
+                create = WatchCreateRequest(start_revision=self._copy.revision + 1, progress_notify=True)
+                create.key, create.range_end = prefix_range(self._prefix)
+                async with AsyncWatch(self._client.connection, create, after=self._read_at) as watch:
                     async for response in watch:
                         self._tell(self._copy.apply(response.events, response.header.revision))
                 self._fail(ClosedError())

@@ -6,15 +6,22 @@ import asyncio
 from typing import Final, Self
 
 from quorate.client import errors, methods
-from quorate.client.calls import Call
+from quorate.client.calls import Call, is_passing
 from quorate.client.connection import Connection
-from quorate.client.errors import ClosedError, CompactedError, ConnectError, EtcdError, LateError
-from quorate.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse
+from quorate.client.errors import ClosedError, CompactedError, EtcdError, LateError, RestoredError
+from quorate.proto.rpc_pb2 import (
+    RangeRequest,
+    ResponseHeader,
+    WatchCreateRequest,
+    WatchProgressRequest,
+    WatchRequest,
+    WatchResponse,
+)
 
 REOPEN_S: Final = 0.1
 COMPACTED_S: Final = 2.0  # to learn the compact revision
+CHECK_S: Final = 5.0  # to learn the revision of the cluster
 GO_ERROR: Final = "rpc error: code = "
-LOST: Final = (errors.UNAVAILABLE, errors.INTERNAL)
 
 
 class AsyncWatch:
@@ -22,9 +29,10 @@ class AsyncWatch:
 
     Iterate over it. Each response has at least one event, except for progress notifications: these have none, and their
     header's revision says that all changes up to it were reported. Iteration ends with CompactedError if unreported
-    history was compacted, with EtcdError if the server rejects the watcher, and with LateError if nothing arrived for
-    `timeout_s`; after that it can be iterated again. After a lost connection the watcher resumes through another
-    endpoint. The server removes the watcher when it is closed or garbage-collected.
+    history was compacted, with RestoredError if the cluster has another history now, with EtcdError if the server
+    rejects the watcher, and with LateError if nothing arrived for `timeout_s`; after that it can be iterated again.
+    After a lost connection the watcher resumes through another endpoint. The server removes the watcher when it is
+    closed or garbage-collected.
     """
 
     def __init__(
@@ -33,7 +41,11 @@ class AsyncWatch:
         create: WatchCreateRequest,
         hasleader: bool = True,
         timeout_s: float | None = None,
+        after: ResponseHeader | None = None,
     ) -> None:
+        """`after` is the header of a read that the watcher continues."""
+        self._cluster_id = after.cluster_id if after else 0
+        self._reached = after.revision if after else 0  # the highest revision that the cluster has reported
         self._connection = connection
         self._create = create
         self._hasleader = hasleader
@@ -99,6 +111,9 @@ class AsyncWatch:
         if response.canceled:
             await self._canceled(response)
             return None
+        if response.created and not await self._has_same_history(response.header):
+            return None
+        self._reached = max(self._reached, response.header.revision)
         if response.created:
             if not self._create.start_revision:
                 self._create.start_revision = response.header.revision + 1
@@ -111,6 +126,28 @@ class AsyncWatch:
             return response
         self._create.start_revision = max(self._create.start_revision, response.header.revision + 1)
         return response if self._tells_progress else None
+
+    async def _has_same_history(self, header: ResponseHeader) -> bool:
+        """Check the member of a new stream. False, without a stream, if the cluster cannot answer now."""
+        call, self._call = self._call, None  # unchecked streams are never read, even if the check is cancelled
+        try:
+            if header.revision < self._reached:  # the member may merely lag; a linearizable read does not
+                read = RangeRequest(key=self._create.key or b"\0", count_only=True)
+                header = (await self._connection.call(methods.RANGE, read, CHECK_S)).header
+            is_another = header.cluster_id and self._cluster_id not in (0, header.cluster_id)
+            if is_another or header.revision < self._reached:
+                raise RestoredError
+            self._cluster_id = header.cluster_id or self._cluster_id
+            if not self._closed:
+                self._call, call = call, None
+        except RestoredError:
+            raise
+        except EtcdError as error:
+            await self._lost(error)
+        finally:
+            if call is not None:
+                call.cancel()
+        return self._call is not None
 
     async def _open(self) -> Call:
         call = await self._connection.stream(methods.WATCH_PATH, hasleader=self._hasleader)
@@ -139,7 +176,11 @@ class AsyncWatch:
         self._drop()
         if self._closed:
             return
-        if error.code not in LOST and not isinstance(error, ConnectError) and not self._connection.forget_token(error):
+        if error.text == errors.LEARNER_TEXT:
+            resumes = len(self._connection.endpoints) > 1
+        else:
+            resumes = is_passing(error) or error.code == errors.INTERNAL or isinstance(error, LateError)
+        if not resumes and not self._connection.forget_token(error):
             raise error
         await asyncio.sleep(REOPEN_S)
 

@@ -1,6 +1,10 @@
 """How the iterators of the blocking client end."""
 
+import asyncio
+import subprocess
+import sys
 import threading
+from pathlib import Path
 
 import pytest
 
@@ -46,3 +50,41 @@ def test_an_iterator_of_a_closed_client_fails_instead_of_seeming_complete():
     portal.close()
     with pytest.raises(ClosedError):
         next(items)
+
+
+def test_a_call_fails_when_the_loop_dies_under_it() -> None:
+    async def stop_and_hang() -> None:
+        asyncio.get_running_loop().stop()
+        await asyncio.Event().wait()
+
+    portal = Portal()
+    for _ in range(2):
+        with pytest.raises(ClosedError, match="event loop has stopped"):
+            portal.run(stop_and_hang())
+    portal.close()
+
+
+def test_clients_work_side_by_side_under_gevent() -> None:
+    program = """
+from gevent import monkey, spawn
+monkey.patch_all()
+from quorate.client import Client
+from tests.client.test_wire import GOOD, scripted
+
+with scripted(GOOD) as endpoint:
+    clients = [Client(endpoint) for _ in range(3)]
+    print([each.get().count for each in [spawn(client.get, "k") for client in clients]])
+    clients[0].close()
+    print(clients[1].get("k").count)
+"""
+    root = Path(__file__).parents[2]
+    done = subprocess.run([sys.executable, "-c", program], cwd=root, capture_output=True, timeout=60, check=False)
+    assert done.stdout == b"[1, 1, 1]\n1\n", done.stderr
+
+
+def test_importing_the_library_adds_no_stand_in_for_a_module() -> None:
+    program = """
+import sys, quorate.client
+print([name for name, module in sys.modules.items() if type(module).__module__.startswith("quorate")])
+"""
+    assert subprocess.run([sys.executable, "-c", program], capture_output=True, check=True).stdout == b"[]\n"
