@@ -29,7 +29,7 @@ def command(context: Context) -> Figures:
         put = [
             sys.executable,
             "-m",
-            "quorate.ctl.shortcut",
+            "quorate.ctl.start",
             "--endpoints",
             cluster.nodes[0].endpoint,
             "put",

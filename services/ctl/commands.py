@@ -1,6 +1,6 @@
 """etcdctl's command line syntax, built on click.
 
-Global flags stand before or after the command. A command may be shortened to any unambiguous prefix. A boolean flag
+Flags stand before or after the command. A command may be shortened to any unambiguous prefix. A boolean flag
 takes a value only after `=`. Command modules are imported when their command runs.
 """
 
@@ -15,7 +15,7 @@ import click
 
 from quorate.ctl import go_text
 from quorate.ctl.failures import Failure
-from quorate.ctl.flags import GLOBAL, Switch, switched_off
+from quorate.ctl.flags import GLOBAL, Switch, flags_behind, switched_off
 from quorate.ctl.settings import Settings
 from quorate.node.settings.spelling import DASHES, meant
 
@@ -113,7 +113,7 @@ class Group(_Explained, click.Group):
         self.params = [*self.params, *GLOBAL]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, _switches_spelled_out(self, args))
+        return super().parse_args(ctx, _switches_spelled_out(self, flags_behind(self, ctx, args)))
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

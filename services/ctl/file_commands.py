@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import click
 
+from quorate.ctl.flags import flags_behind
 from quorate.ctl.go_text import parse_bool, parse_duration
 
 HELP: Final = {"help_option_names": ["-h", "--help"]}
@@ -71,6 +72,9 @@ class FileGroup(FileCommand, click.Group):
 
     command_class = FileCommand
     group_class = type
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, flags_behind(self, ctx, args))
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -9,6 +9,7 @@ import click
 
 from quorate.ctl import go_text
 from quorate.ctl.failures import Failure
+from quorate.node.settings.command_words import command_first
 
 if TYPE_CHECKING:
     _ParamType = click.ParamType[Any]
@@ -56,6 +57,18 @@ class Switch(click.Option):
 def switched_off(name: str) -> str:
     """The name under which click knows `--x=false`."""
     return f"--not-{name.lstrip('-')}"
+
+
+def flags_behind(group: click.Group, ctx: click.Context, args: list[str]) -> list[str]:
+    """Move the flags before the name of a group's command behind it."""
+    options = [one for one in group.get_params(ctx) if isinstance(one, click.Option)]
+    names = group.list_commands(ctx)
+    return command_first(
+        args,
+        lambda word: bool(word) and any(name.startswith(word) for name in names),
+        {name for one in options if one.is_flag for name in one.opts},
+        {spelled for one in options if not one.is_flag for name in one.opts for spelled in (name, name[1:])},
+    )
 
 
 def text(*names: str, default: str = "", help: str = "") -> click.Option:  # noqa: A002 - as click has it

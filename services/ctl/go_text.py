@@ -6,8 +6,6 @@ from typing import Final
 
 from quorate.node.settings import go_values
 
-_UNITS_S: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_DURATION: Final = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h)")
 _ESCAPES: Final = {7: r"\a", 8: r"\b", 9: r"\t", 10: r"\n", 11: r"\v", 12: r"\f", 13: r"\r", 34: r"\"", 92: r"\\"}
 _UNESCAPES: Final = {"a": 7, "b": 8, "t": 9, "n": 10, "v": 11, "f": 12, "r": 13, '"': 34, "\\": 92, "'": 39}
 _ESCAPED: Final = re.compile(
@@ -43,14 +41,11 @@ def parse_bool(text: str) -> bool:
 
 def parse_duration(text: str) -> float:
     """Parse a duration such as `1m30s` or `250ms` into seconds; ValueError with Go's text."""
-    sign, digits = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
-    if digits == "0":
-        return 0.0
-    parts = _DURATION.findall(digits)
-    if not parts or "".join(number + unit for number, unit in parts) != digits:
-        reason = "missing unit in duration" if re.fullmatch(r"[\d.]+", digits) else "invalid duration"
-        raise ValueError(f'time: {reason} "{text}"')
-    return sign * sum(float(number) * _UNITS_S[unit] for number, unit in parts)
+    try:
+        return go_values.duration_ns(text) / 1e9
+    except ValueError:
+        reason = "missing unit in duration" if re.fullmatch(r"[-+]?[\d.]+", text) else "invalid duration"
+        raise ValueError(f'time: {reason} "{text}"') from None
 
 
 def duration(seconds: float) -> str:

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import io
 import os
-import signal
 import sys
 from typing import Final
 
 import click
 
-from quorate.ctl import failures
+from quorate.ctl import failures, go_text
 from quorate.ctl.commands import PROGRAM, LazyGroup
 from quorate.ctl.failures import Failure
-from quorate.ctl.settings import QUIET
+from quorate.node.process.default_signals import end_on_signals
 from quorate.node.settings.spelling import meant
 
 SECTIONS: Final = {  # heading of the help -> command -> (its place, one line of help)
@@ -71,10 +69,7 @@ cli.own = frozenset(SECTIONS["Exploring commands"])
 
 def main() -> None:
     """Run the command of the arguments and exit with its status."""
-    os.environ.setdefault(*QUIET)
-    if isinstance(sys.stdin, io.TextIOWrapper):
-        sys.stdin.reconfigure(errors="surrogateescape")  # keep the bytes of keys and values in any locale
-    signal.signal(signal.SIGINT, signal.SIG_DFL)  # an interrupted command dies of the signal, as in etcdctl
+    end_on_signals()
     sys.exit(run(sys.argv[1:]))
 
 
@@ -84,6 +79,8 @@ def run(arguments: list[str]) -> int:
         status = cli.main(arguments, prog_name=PROGRAM, standalone_mode=False)
     except (Failure, BrokenPipeError) as failure:
         return report(failure)
+    except UnicodeEncodeError as wrong:  # raised by protobuf for a field of text
+        return report(failures.bad_arguments(f"{go_text.quote(os.fsencode(wrong.object))} is not valid UTF-8"))
     except click.ClickException as wrong:
         print(f"Error: {_pflag_words(wrong)}", file=sys.stderr)
         if isinstance(wrong, click.UsageError) and wrong.ctx is not None:

@@ -15,9 +15,9 @@ from urllib.parse import quote, urlencode
 from quorate.client.endpoints import parse
 from quorate.client.errors import EtcdError
 from quorate.client.tls import TlsFiles
-from quorate.ctl.direct import COMMAND_TIMEOUT_S
 from quorate.ctl.failures import BAD_CONNECTION, BAD_FEATURE, Failure
-from quorate.ctl.settings import Settings, credentials
+from quorate.ctl.output.visible import sentence
+from quorate.ctl.settings import COMMAND_TIMEOUT_S, Settings, credentials
 
 Answer = dict[str, Any]
 FORMATS: Final = ("simple", "json", "table", "fields")  # protobuf has no messages for these answers
@@ -39,7 +39,7 @@ class Rest:
             )
         self._settings = settings
         self._timeout_s = settings.command_timeout or COMMAND_TIMEOUT_S + FIRST_S + within_s
-        self._token = ""
+        self._token = settings.auth_jwt_token
         user, password = credentials(settings.user, settings.password, settings.prompt)
         if user:
             session = self.ask("POST", "/session", body={"name": user, "password": password or ""})
@@ -55,7 +55,12 @@ class Rest:
 
     def ask(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> Answer:
         """Send a request and decode the JSON answer."""
-        answer: Answer = json.loads(self.read(method, path, body, accept) or b"{}")
+        try:
+            answer = json.loads(self.read(method, path, body, accept))
+        except ValueError:
+            answer = None
+        if not isinstance(answer, dict):
+            raise Failure("the endpoint's answer is not one of Quorate; a proxy may have sent it")
         return answer
 
     def read(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> bytes:
@@ -73,16 +78,21 @@ class Rest:
         headers = {"Accept": accept, "Content-Type": "application/json"}
         if self._token:
             headers["Authorization"] = self._token
+        connection.connect()
         try:
             connection.request(method, f"/v1{path}", None if body is None else json.dumps(body), headers)
             answer = connection.getresponse()
             content = answer.read()
+        except (OSError, http.client.HTTPException) as error:
+            if method == "GET" or path == "/session":
+                raise
+            raise Failure(f"the answer was lost, and the request may have been carried out: {error}") from None
         finally:
             connection.close()
-        if answer.status < 400:
+        if answer.status < 300:
             return content
         try:
-            raise Failure(json.loads(content)["message"])
+            raise Failure(sentence(json.loads(content)["message"]))
         except (ValueError, KeyError, TypeError):
             raise Failure(NOT_THERE if answer.status == 404 else f"{answer.status} {answer.reason}") from None
 

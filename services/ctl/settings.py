@@ -11,7 +11,6 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from quorate.ctl import failures, go_text
-from quorate.ctl.direct import COMMAND_TIMEOUT_S, Usual
 from quorate.ctl.failures import BAD_ARGUMENTS, Failure
 from quorate.ctl.flags import GLOBAL_NAMES, Given
 from quorate.node.settings.spelling import without_quotes
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
     from quorate.ctl.output.printers import Printer
 
 T = TypeVar("T")
+COMMAND_TIMEOUT_S: Final = 5.0
 PREFIX: Final = "ETCDCTL_"
 # Read elsewhere, or formerly common and now without effect: no warning.
 KNOWN: Final = frozenset({"ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"})
@@ -31,17 +31,16 @@ SWITCHES: Final = frozenset({"hex", "insecure_transport", "insecure_skip_tls_ver
 NUMBERS: Final = frozenset({"max_request_bytes", "max_recv_bytes"})
 SECRETS: Final = frozenset({"user", "password", "auth_jwt_token"})  # may contain anything
 HIDDEN: Final = "***"
-QUIET: Final = ("GRPC_VERBOSITY", "NONE")  # keep gRPC quiet on stderr: the command's last error says the same
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
     """The settings that every command has. Times are in seconds; `command_timeout` is None unless it was given."""
 
-    endpoints: tuple[str, ...] = Usual().endpoints
+    endpoints: tuple[str, ...] = ("127.0.0.1:2379",)
     write_out: str = "simple"
     hex: bool = False
-    dial_timeout: float = Usual().dial_timeout
+    dial_timeout: float = 2.0
     command_timeout: float | None = None
     keepalive_time: float = 2.0
     keepalive_timeout: float = 6.0
@@ -92,13 +91,6 @@ class Settings:
             for name in sorted(GLOBAL_NAMES):
                 print(f"{PREFIX}{name.upper()}={_shown(name, getattr(settings, name))}", file=sys.stderr)
         return settings
-
-    @property
-    def is_plain(self) -> bool:
-        """Whether the command uses no TLS, no user, and the simple format."""
-        secrets = (self.user, self.password, self.auth_jwt_token, self.cacert, self.cert, self.key, self.discovery_srv)
-        usual = self.insecure_transport and self.write_out == "simple" and not self.debug
-        return usual and not any(secrets)
 
     def printer(self) -> Printer:
         """The printer of the selected format."""
@@ -169,14 +161,29 @@ class Settings:
         endpoints: Sequence[str] | None = None,
         unlimited: bool = False,
     ) -> T:
-        """Run `work` with a client and return its result. Errors of the cluster become a Failure."""
+        """Run `work` with a client and return its result. Errors of the cluster become a Failure.
+
+        With `unlimited`, only the wait for the first connection has a default limit.
+        """
 
         async def connected() -> T:
             async with self.client(endpoints, unlimited) as client:
                 await signed_in(client, self.dial_timeout + COMMAND_TIMEOUT_S)
+                if unlimited:
+                    await client.connection.connect(time.monotonic() + (self.command_timeout or COMMAND_TIMEOUT_S))
                 return await work(client)
 
         return complete(connected())
+
+    def follow(self, work: Callable[[AsyncClient], Awaitable[T]]) -> T:
+        """As `run`, for a command that follows a cluster: it waits as long as the cluster is absent."""
+
+        async def following() -> T:
+            async with self.client(unlimited=True) as client:
+                await signed_in(client, self.dial_timeout + COMMAND_TIMEOUT_S)
+                return await work(client)
+
+        return complete(following())
 
 
 async def signed_in(client: AsyncClient, within_s: float = COMMAND_TIMEOUT_S) -> None:

@@ -12,9 +12,8 @@ import pytest
 
 from harness import reference, servers
 from quorate.ctl import quoratectl
-from quorate.ctl.admin.version import own_version
 from quorate.ctl.keys import kv_requests
-from quorate.wire.versions import API_VERSION
+from quorate.ctl.version_text import version_text
 from tests.conformance import session
 from tests.conformance.conftest import etcd_or_skip
 from tests.conformance.sessions import ALL, GOLDEN
@@ -36,7 +35,7 @@ DIFFERENCES: Final[dict[str, tuple[Rule, ...]]] = {
     "snapshot": ((r"! info: .*\n", ""),),
     # the program has its own name and version
     "global_flags": (
-        (r"etcdctl version: \S+\nAPI version: \S+", f"quoratectl version: {own_version()}\nAPI version: {API_VERSION}"),
+        (r"etcdctl version: \S+\nAPI version: \S+", version_text("quoratectl", "etcdctl")),
         (r"etcdctl(?=\"| --help)", "quoratectl"),
     ),
 }

@@ -15,7 +15,7 @@ from harness.authority import Authority
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.failures import Failure
 from quorate.ctl.importer.users_and_roles import read_passwords
-from quorate.ctl.keys.kv import put_fields
+from quorate.ctl.keys.kv_requests import put_request
 from quorate.ctl.output.go_json import Json
 from quorate.ctl.settings import Settings, credentials
 from quorate.node.tls.certificates import Purpose, Subject
@@ -58,7 +58,8 @@ def test_a_command_of_etcds_first_api_or_a_misspelled_one_names_the_right_one(
 
 
 def test_words_without_effect_are_named(capsys: pytest.CaptureFixture[str]) -> None:
-    assert put_fields(("greeting", "hello", "big", "world"), "0", False) == (b"greeting", b"hello", 0)
+    request = put_request(("greeting", "hello", "big", "world"), "0", False, False, False)
+    assert (request.key, request.value) == (b"greeting", b"hello")
     assert capsys.readouterr().err.startswith("Warning: ignoring 'big world'")
     Settings.gather({"password": "p"}, {})
     assert capsys.readouterr().err == "Warning: --password has no effect without --user.\n"

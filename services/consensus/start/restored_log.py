@@ -35,6 +35,6 @@ def beginning(config: Config) -> Meta:
 
 def write_log(directory: Path, meta: Meta) -> None:
     """Create the log's directory with all files needed to start; durable on return."""
-    directory.mkdir(mode=DIRECTORY_MODE, parents=True)
+    directory.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
     MetaFiles(directory).write(meta)
     Wal.create(directory, meta.membership.cluster_id, meta.member_id).close()

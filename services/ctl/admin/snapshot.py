@@ -2,8 +2,10 @@
 
 import hashlib
 import os
+import re
 import stat
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -15,9 +17,11 @@ from quorate.ctl.commands import PROGRAM, Group, command
 from quorate.ctl.failures import INTERRUPTED, Failure, bad_arguments
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
+from quorate.node.disk.directories import sync_directory
 from quorate.proto import rpc_pb2 as rpc
 
 DIGEST_BYTES: Final = 32
+DESCRIPTOR: Final = re.compile(r"/dev/(stdout|stderr|fd/\d+)|/proc/[^/]+/fd/\d+")
 PRIVATE_MODE: Final = 0o600
 PAGE_BYTES: Final = 512  # an image consists of whole blocks of this size, followed by its digest
 
@@ -49,6 +53,8 @@ def save(settings: Settings, words: tuple[str, ...]) -> None:
         with file:
             version = settings.run(lambda client: _download(client, file, settings.command_timeout))
         Path(part).rename(words[0])
+        with suppress(OSError):  # some file systems cannot sync a directory
+            sync_directory(Path(part).absolute().parent)
     except OSError as error:
         Path(part).unlink(missing_ok=True)
         shown = f"could not rename {part} to {words[0]} (rename {part} {words[0]}: {_reason(error)})"
@@ -65,7 +71,7 @@ def _is_stream(path: Path) -> bool:
     """Whether the target is a pipe, a device or an open descriptor (/dev/stdout). It is then written directly, because
     a file cannot be renamed to it.
     """
-    return path.exists() and (not path.is_file() or path.absolute().parts[1:2] in (("dev",), ("proc",)))
+    return path.exists() and (not path.is_file() or DESCRIPTOR.fullmatch(str(path.absolute())) is not None)
 
 
 def _save_into(settings: Settings, name: str) -> None:

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-import shlex
 import sqlite3
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import wraps
-from importlib import metadata
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -18,10 +16,11 @@ import click
 
 from quorate.ctl import go_text
 from quorate.ctl.file_commands import FileCommand, FileGroup
-from quorate.ctl.files import etcd_file
+from quorate.ctl.files import etcd_file, first_page
 from quorate.ctl.files.bbolt import BboltError, BboltFile
 from quorate.ctl.files.restore import Wishes, restore
 from quorate.ctl.output.table import box
+from quorate.ctl.version_text import version_text
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
@@ -30,7 +29,6 @@ from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.wire import errors
 from quorate.wire.backups import STORAGE_VERSION
-from quorate.wire.versions import API_VERSION
 
 BAD_ARGUMENTS: Final = 128  # etcdutl's exit status
 BAD_FEATURE: Final = 4
@@ -82,40 +80,23 @@ def file_command(function: F) -> F:
                 f"{files[0]} is a directory; the database of a member is DATA-DIR/member/snap/db"
             )
         try:
-            refuse_packed(Path(files[0]))
-            if restoration.may_lack_writes(Path(files[0])):
-                say(LACKS_WRITES, path=files[0])
             function(Path(files[0]), chosen, **options)
         except (OperatorError, DamagedDatabase, BboltError, sqlite3.DatabaseError) as error:
             raise click.ClickException(str(error)) from error
         except OSError as error:
-            raise click.ClickException(f"open {files[0]}: {(error.strerror or str(error)).lower()}") from error
+            raise click.ClickException(
+                f"open {error.filename or files[0]}: {(error.strerror or str(error)).lower()}"
+            ) from error
 
     return click.argument("files", nargs=-1, metavar="<file>")(run)  # type: ignore[return-value]
 
 
-PACKED: Final = {  # first bytes of a packed file -> the program that unpacks it
-    b"\x1f\x8b": "gunzip",
-    b"\xfd7zXZ\0": "unxz",
-    b"\x28\xb5\x2f\xfd": "unzstd",
-    b"BZh": "bunzip2",
-    b"\x04\x22\x4d\x18": "unlz4",
-    b"PK\x03\x04": "unzip",
-}
-TAR_MARK_AT: Final = 257
-
-
-def refuse_packed(path: Path) -> None:
-    """ClickException for a compressed backup or an archive, with the command that unpacks it."""
-    if not path.is_file():
-        return
-    with path.open("rb") as file:
-        start = file.read(TAR_MARK_AT + 5)
-    program = next((program for mark, program in PACKED.items() if start.startswith(mark)), "")
-    if start[TAR_MARK_AT:] == b"ustar":
-        program = "tar --extract --file"
-    if program:
-        raise click.ClickException(f"{path} is packed; unpack it first: {program} {shlex.quote(str(path))}")
+def _checked(path: Path) -> Path:
+    """The backup as a regular file with a good first page, until the command ends."""
+    file = click.get_current_context().with_resource(first_page.checked(path))
+    if restoration.may_lack_writes(file):
+        say(LACKS_WRITES, path=str(path))
+    return file
 
 
 def _words(context: click.Context) -> str:
@@ -134,7 +115,7 @@ def snapshot() -> None:
 @file_command
 def status(file: Path, write_out: str) -> None:
     """Show what is in a backup or database file."""
-    found = status_of(file)
+    found = status_of(_checked(file))
     row = (
         f"{found.hash:x}",
         str(found.revision),
@@ -155,12 +136,13 @@ def status(file: Path, write_out: str) -> None:
 
 def status_of(file: Path) -> Status:
     """Check a file and count its contents."""
-    if etcd_file.is_etcd_file(file):
-        theirs = etcd_file.contents(file)
-        return Status(theirs.hash, theirs.revision, theirs.live_keys, theirs.size_bytes, theirs.version)
     found = restoration.digests(file)
     if found.stated and found.stated != found.actual:
         raise click.ClickException("snapshot file integrity check failed. 1 errors found.")
+    if etcd_file.is_etcd_file(file):
+        theirs = etcd_file.contents(file)
+        etcd_file.check_records(file)
+        return Status(theirs.hash, theirs.revision, theirs.live_keys, theirs.size_bytes, theirs.version)
     ours = restoration.contents(file)
     crc = restoration.checksum(file, found.content_bytes)
     size_bytes = found.content_bytes + (schema.wal_of(file).stat().st_size if schema.has_wal(file) else 0)
@@ -199,7 +181,7 @@ def restore_command(
     except ValueError as error:
         raise BadArguments(str(error)) from error
     say("restoring snapshot", path=str(file), data_dir=config.data_dir)
-    meta = restore(file, config, Wishes(skip_hash_check, bump_revision, mark_compacted))
+    meta = restore(_checked(file), config, Wishes(skip_hash_check, bump_revision, mark_compacted))
     for member in meta.membership.ordered():
         peer_urls = list(member.peer_urls)
         say("added member", cluster_id=f"{meta.membership.cluster_id:x}", id=f"{member.id:x}", peer_urls=peer_urls)
@@ -211,6 +193,7 @@ def restore_command(
 @file_command
 def hashkv(file: Path, write_out: str, *, rev: int) -> None:
     """Show the hash that a member with this file answers to HashKV."""
+    file = _checked(file)
     theirs = etcd_file.is_etcd_file(file)
     if theirs:
         with BboltFile(file) as opened:
@@ -234,11 +217,7 @@ def hashkv(file: Path, write_out: str, *, rev: int) -> None:
 @click.command(cls=FileCommand, name="version")
 def version() -> None:
     """Show the version of this program."""
-    try:
-        own = metadata.version("quorate")
-    except metadata.PackageNotFoundError:
-        own = "unknown"
-    click.echo(f"quorateutl version: {own}\nAPI version: {API_VERSION}")
+    click.echo(version_text("quorateutl", "etcdutl"))
 
 
 # --- showing ---

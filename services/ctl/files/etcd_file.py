@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -31,14 +32,14 @@ _META_PAGES: Final = (0, *(1 << bits for bits in range(9, 17)))  # the second me
 
 
 def is_etcd_file(path: Path) -> bool:
-    """Whether the file is a bbolt database: one of its two meta pages has the magic number."""
-    magic = MAGIC.to_bytes(4, "little")
+    """Whether the file is a bbolt database."""
     with path.open("rb") as file:
-        for page in _META_PAGES:
-            file.seek(page + HEAD.size)
-            if file.read(len(magic)) == magic:
-                return True
-    return False
+        return is_etcd_start(file.read(2 * _META_PAGES[-1]))
+
+
+def is_etcd_start(start: bytes) -> bool:
+    """Whether one of bbolt's two meta pages is among the first bytes of a file."""
+    return any(start.startswith(MAGIC.to_bytes(4, "little"), page + HEAD.size) for page in _META_PAGES)
 
 
 @contextmanager
@@ -80,6 +81,14 @@ def contents(path: Path) -> EtcdContents:
                     version = value.decode()
         live.discard(b"")
         return EtcdContents(crc, revision, len(live), file.size_bytes, version)
+
+
+def check_records(path: Path) -> None:
+    """Decode the history, leases and users as `convert` does; BboltError if one is damaged."""
+    with opened(path) as file:
+        deque(_records(file), maxlen=0)
+        _leases(file)
+        _users(file)
 
 
 def convert(path: Path, target: Path) -> None:

@@ -122,7 +122,7 @@ def defrag(data_dir: str) -> None:
     with held(Config(data_dir=data_dir)) as database:
         before, after = snapshot.rebuild(database)
     say(
-        "finished defragmenting",
+        "finished defragmenting directory",
         data_dir=data_dir,
         before=go_text.human_bytes(before),
         after=go_text.human_bytes(after),

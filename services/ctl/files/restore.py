@@ -18,6 +18,7 @@ from quorate.consensus.members.membership import Meta
 from quorate.consensus.start import restored_log as log
 from quorate.ctl.files import etcd_file
 from quorate.node.disk.directories import sync_directory
+from quorate.node.places import LOCK_FILE, RUN_LINK
 from quorate.node.settings.config import Config
 from quorate.storage.backup import restoration as database
 from quorate.storage.db import schema
@@ -25,6 +26,7 @@ from quorate.storage.db import schema
 DRAFT: Final = "restoring"
 LOG_BEGUN: Final = "restoring-wal-dir"  # marks a data directory whose log, in another directory, is incomplete
 OF_VOLUMES: Final = ("lost+found", ".snapshot", ".zfs")  # may exist at the top of a file system
+OF_NODES: Final = (RUN_LINK, LOCK_FILE, "fixtures")  # the last holds the certificates of --auto-tls
 DIRECTORY_MODE: Final = 0o700
 
 
@@ -45,7 +47,7 @@ def restore(backup: Path, config: Config, wishes: Wishes) -> Meta:
     if directory.exists() and not _is_free(directory):
         raise click.ClickException(f'data-dir "{directory}" not empty or could not be read')
     begun = directory / LOG_BEGUN
-    if config.wal_dir and config.wal_path.exists() and not _is_begun(begun, config.wal_path):
+    if config.wal_dir and not _is_empty(config.wal_path) and not _is_begun(begun, config.wal_path):
         raise click.ClickException(f'wal-dir "{config.wal_path}" exists')
     meta = log.beginning(config)
     found = database.digests(backup)
@@ -94,8 +96,17 @@ def _as_go(digest: bytes) -> str:
 
 
 def _is_free(directory: Path) -> bool:
+    """Whether a data directory holds no data: at most what a node or an interrupted restore has left."""
+    return _holds_only(directory, {DRAFT, LOG_BEGUN, f"{LOG_BEGUN}.tmp", *OF_NODES, *OF_VOLUMES})
+
+
+def _is_empty(log_directory: Path) -> bool:
+    return not log_directory.exists() or _holds_only(log_directory, {LOCK_FILE, *OF_VOLUMES})
+
+
+def _holds_only(directory: Path, names: set[str]) -> bool:
     try:
-        return {path.name for path in directory.iterdir()} <= {DRAFT, LOG_BEGUN, f"{LOG_BEGUN}.tmp", *OF_VOLUMES}
+        return {path.name for path in directory.iterdir()} <= names
     except OSError:
         return False
 
@@ -106,8 +117,10 @@ def _is_begun(note: Path, log_directory: Path) -> bool:
 
 
 def _begin(note: Path, log_directory: Path) -> None:
-    if _is_begun(note, log_directory):
-        shutil.rmtree(log_directory, ignore_errors=True)
+    if _is_begun(note, log_directory) and log_directory.exists():
+        for path in log_directory.iterdir():
+            if path.name not in OF_VOLUMES:
+                path.unlink()
     write_durably(note, str(log_directory.absolute()).encode())
 
 

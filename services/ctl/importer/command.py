@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -12,7 +11,7 @@ import click
 
 from quorate.ctl.failures import Failure
 from quorate.ctl.file_commands import FileCommand
-from quorate.ctl.settings import QUIET, Settings, complete, credentials
+from quorate.ctl.settings import Settings, complete, credentials
 
 CALL_S: Final = 30.0  # for one answer of either cluster, including retries
 OPERATIONS_MAX: Final = 128  # default limit of operations in a transaction
@@ -68,7 +67,6 @@ def import_command(
     All keys are read as of one revision, then every change after it. Killed at any point and started again, the
     command goes on where it was. Revisions begin anew; passwords cannot be read (see --passwords).
     """
-    os.environ.setdefault(*QUIET)
     from quorate.ctl.importer import (
         live,
         users_and_roles,  # imported late: gRPC takes long to load

@@ -113,10 +113,16 @@ class Import:
         loop = asyncio.get_running_loop()
         signals = () if self.ending.is_set() else (signal.SIGINT, signal.SIGTERM)
 
+        before = {number: signal.getsignal(number) for number in signals}
+
+        def restore() -> None:
+            for number, handler in before.items():
+                loop.remove_signal_handler(number)
+                signal.signal(number, handler)
+
         def end() -> None:
             self.ending.set()
-            for number in signals:
-                loop.remove_signal_handler(number)  # a second signal ends the command at once
+            restore()  # a second signal ends the command at once
 
         for number in signals:
             loop.add_signal_handler(number, end)
@@ -125,8 +131,7 @@ class Import:
         try:
             await self.keys.follow(self.ending)
         finally:
-            for number in signals:
-                loop.remove_signal_handler(number)
+            restore()
 
     async def _finish(self) -> None:
         mark = replace(self.keys.mark, phase=Phase.FINISHING, part=0)

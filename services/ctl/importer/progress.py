@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from typing import Final
 
-from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn, TimeRemainingColumn
+import click
 
 from quorate.ctl.files.backup import say
 from quorate.ctl.importer.keys import Keys
@@ -18,8 +18,7 @@ TELL_S: Final = 30.0
 
 async def show(keys: Keys) -> None:
     """Show the progress until cancelled."""
-    console = Console(stderr=True)
-    await (_show_bar(keys, console) if console.is_terminal else _tell(keys))
+    await (_show_bar(keys) if sys.stderr.isatty() else _tell(keys))
 
 
 async def _tell(keys: Keys) -> None:
@@ -29,13 +28,12 @@ async def _tell(keys: Keys) -> None:
         say("importing", phase=mark.phase, keys=mark.keys, left=keys.left, revision=mark.revision)
 
 
-async def _show_bar(keys: Keys, console: Console) -> None:
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
-    with Progress(*columns, TimeRemainingColumn(), console=console) as progress:
-        bar = progress.add_task("")
+async def _show_bar(keys: Keys) -> None:
+    with click.progressbar(length=1, show_pos=True, file=sys.stderr) as bar:
         while True:
             mark = keys.mark
-            at = f"{mark.phase} revision {mark.revision}"
-            total = mark.keys + keys.left if mark.phase is Phase.COPYING else mark.keys
-            progress.update(bar, description=at, completed=mark.keys, total=total)
+            bar.label = f"{mark.phase} revision {mark.revision}"
+            bar.length = mark.keys + keys.left if mark.phase is Phase.COPYING else mark.keys
+            bar.pos = mark.keys
+            bar.render_progress()
             await asyncio.sleep(LOOK_S)

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
 from quorate.ctl import go_text
 from quorate.ctl.commands import command
-from quorate.ctl.failures import bad_arguments
+from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, number, text
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.table import box
+from quorate.ctl.output.visible import cell
 from quorate.ctl.rest_calls import Answer, Rest, bytes_of, field, path_of
 from quorate.ctl.settings import Settings
 
@@ -24,7 +26,7 @@ SIGNS: Final = {"added": "+", "changed": "~", "deleted": "-"}
 
 
 def show(settings: Settings, answer: Answer, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Print an answer in the selected format; `rows` are its form for people."""
+    """Print an answer in the selected format; `rows` are its form for people. A terminal also gets headings."""
     match settings.write_out:
         case "json":
             line(json.dumps(answer, separators=(",", ":")))
@@ -32,20 +34,16 @@ def show(settings: Settings, answer: Answer, header: Sequence[str], rows: Sequen
             box(header, rows)
         case "fields":
             for row in rows:
-                for name, cell in zip(header, row, strict=True):
-                    line(f'"{name}" : {go_text.quote(cell.encode(errors="surrogateescape"))}')
+                for name, shown in zip(header, row, strict=True):
+                    line(f'"{name}" : {go_text.quote(shown.encode(errors="surrogateescape"))}')
         case "simple":
+            if rows and len(header) > 1 and sys.stdout.isatty():
+                rows = [[title.upper() for title in header], *rows]
             widths = [max((len(row[column]) for row in rows), default=0) for column in range(len(header))]
             for row in rows:
-                line("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+                line("  ".join(shown.ljust(width) for shown, width in zip(row, widths, strict=True)).rstrip())
         case _:
             raise AssertionError("Rest rejects other formats")
-
-
-def cell(key: bytes) -> str:
-    """Format a key or value on one line, quoted if it is not plain text."""
-    shown = key.decode(errors="surrogateescape")
-    return shown if shown.isprintable() else go_text.quote(key)
 
 
 def size(count: int) -> str:
@@ -128,15 +126,20 @@ def history(settings: Settings, words: tuple[str, ...], values: bool, limit: int
     """
     if len(words) != 1:
         raise bad_arguments("history command needs a key")
-    answer = Rest(settings).get(f"/history/{path_of(os.fsencode(words[0]))}", values=values, limit=limit)
+    rest, path = Rest(settings), f"/history/{path_of(os.fsencode(words[0]))}"
+    answer = rest.get(path, values=values, limit=limit)
+    while answer.get("next") and (left := limit - len(answer["versions"])) > 0:
+        page = rest.get(path, values=values, limit=left, before=answer["next"])
+        answer = {**page, "versions": answer["versions"] + page["versions"]}
     is_recorded = any("time" in version for version in answer["versions"])
     rows = []
     for version in answer["versions"]:
         what = "deleted" if version["deleted"] else "created" if version["version"] == 1 else "changed"
         row = [str(version["revision"]), what, "" if version["deleted"] else size(version["size"])]
         if is_recorded:
-            row += [_local(version.get("time", "")), version.get("user", ""), version.get("cause", "")]
-        rows.append([*row, cell(bytes_of(version, "value"))] if values else row)
+            user = version.get("user", "")
+            row += [_local(version.get("time", "")), user and cell(user.encode()), version.get("cause", "")]
+        rows.append([*row, _value(version)] if values else row)
     moment = ["time", "user", "cause"] if is_recorded else []
     show(settings, answer, ["revision", "change", "size", *moment, *(["value"] if values else [])], rows)
 
@@ -173,18 +176,20 @@ def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -
     number("--to", help="put a key back to what it was at this revision"),
     Switch("--prefix", help="with --to: everything that begins with the key"),
     Switch("--dry-run", help="change nothing, show what would be put back"),
+    Switch("-y", "--yes", help="on a terminal: do not ask before keys are deleted"),
 )
-def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_run: bool) -> None:
+def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_run: bool, yes: bool) -> None:
     """Undo a revision or the last change of a key, or restore a key or prefix.
 
-    Without --to, a number is a revision, and the command is refused if its keys were changed since.
+    Without --to, a number is a revision, and the command is refused if its keys were changed since. On a terminal,
+    it asks before it deletes keys or undoes only a part.
 
     \b
     quoratectl undo 812
     quoratectl undo /app/config
     quoratectl undo --to 800 --prefix /app/ --dry-run
     """
-    wanted: Answer = {"dry_run": dry_run}
+    wanted: Answer = {}
     if len(words) != 1:
         raise bad_arguments("undo command needs a revision or a key")
     if to:
@@ -197,12 +202,32 @@ def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_
         key = os.fsencode(words[0])
         (last,) = Rest(settings).get(f"/history/{path_of(key)}", limit=1)["versions"]
         wanted |= {"revision": last["revision"], **field("key", key)}
-    answer = Rest(settings, HEAVY_S).ask("POST", "/undo", wanted)
+    rest = Rest(settings, HEAVY_S)
+    preview = rest.ask("POST", "/undo", {**wanted, "dry_run": True})
+    deleted = sum(each["change"] == "deleted" for each in preview["differences"])
+    print(_effects(preview, deleted), file=sys.stderr)
     if dry_run:
-        show(settings, answer, *_differences(answer["differences"], with_values=True))
-    else:
-        rows = [[str(answer["restored"]), str(len(answer["left_out"])), str(answer["revision"])]]
-        show(settings, answer, ["restored", "left out", "revision"], rows)
+        show(settings, preview, *_differences(preview["differences"], with_values=True))
+        return
+    if (deleted or preview.get("partial")) and not yes and sys.stdin.isatty() and sys.stdout.isatty():
+        print("Go on? [y/N] ", end="", file=sys.stderr, flush=True)
+        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+            raise Failure("nothing was changed")
+    if "partial" in preview:  # servers up to 0.2.0 know neither field
+        wanted["previewed"] = preview["revision"]
+    answer = rest.ask("POST", "/undo", wanted)
+    rows = [[str(answer["restored"]), str(len(answer["left_out"])), str(answer["revision"])]]
+    show(settings, answer, ["restored", "left out", "revision"], rows)
+
+
+def _effects(preview: Answer, deleted: int) -> str:
+    """What an undo does, in sentences."""
+    sentences = [f"Keys to put back: {preview['restored'] - deleted}. Keys to delete: {deleted}."]
+    if preview["left_out"]:
+        sentences.append(f"Keys on leases, which stay as they are: {len(preview['left_out'])}.")
+    if preview.get("partial"):
+        sentences.append("This undo is partial: keys that you may not read stay as they are.")
+    return " ".join(sentences)
 
 
 @command("[prefix]", text("--delimiter", default="/", help="what ends a folder's name"))
@@ -243,9 +268,18 @@ def _differences(differences: Sequence[Answer], with_values: bool) -> tuple[list
     rows = []
     for each in differences:
         row = [SIGNS[each["change"]], cell(bytes_of(each))]
-        sides = [cell(bytes_of(each[side], "value")) if side in each else "" for side in ("before", "after")]
+        sides = [_value(each[side]) if side in each else "" for side in ("before", "after")]
         rows.append([*row, *sides] if with_values else row)
     return ["change", "key", *(["before", "after"] if with_values else [])], rows
+
+
+def _value(version: Answer) -> str:
+    """The value of a version; its size if the answer has left it out."""
+    if version.get("deleted"):
+        return ""
+    if "value" not in version and "value_base64" not in version and version.get("size"):
+        return f"({size(version['size'])}, not shown)"
+    return cell(bytes_of(version, "value"))
 
 
 def _local(time: str) -> str:

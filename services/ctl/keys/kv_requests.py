@@ -8,7 +8,6 @@ from typing import Final
 from quorate.client.ranges import FROM_KEY, prefix_range
 from quorate.ctl import go_text
 from quorate.ctl.failures import BAD_FEATURE, Failure, bad_arguments
-from quorate.ctl.keys.kv import put_fields, warn_of_rest
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.rpc_pb2 import RangeRequest
 
@@ -22,6 +21,12 @@ SORT_TARGETS: Final = {
     "": RangeRequest.KEY,
 }
 SORT_ORDERS: Final = {"": RangeRequest.NONE, "ASCEND": RangeRequest.ASCEND, "DESCEND": RangeRequest.DESCEND}
+
+
+def warn_of_rest(words: tuple[str, ...]) -> None:
+    """Name the words behind the first two. etcdctl ignores them silently."""
+    if rest := " ".join(words[2:]):
+        print(f"Warning: ignoring {rest!r}; put quotes around a key or value with spaces.", file=sys.stderr)
 
 
 def interval(words: tuple[str, ...], prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
@@ -42,9 +47,22 @@ def put_request(
     words: tuple[str, ...], lease: str, prev_kv: bool, ignore_value: bool, ignore_lease: bool
 ) -> rpc.PutRequest:
     """Build a put. The value is read from standard input if it is not among the words."""
-    key, value, lease_id = put_fields(words, lease, ignore_value)
+    if not words:
+        raise bad_arguments("put command needs 1 argument and input from stdin or 2 arguments")
+    if ignore_value and len(words) > 1:
+        raise bad_arguments("put command needs only 1 argument when 'ignore-value' is set")
+    try:
+        lease_id = go_text.parse_int(lease, 16)
+    except ValueError as error:
+        raise bad_arguments(f"bad lease ID ({error}), expecting ID in Hex") from None
+    warn_of_rest(words)
+    value = b""
+    if not ignore_value:
+        value = os.fsencode(words[1]) if len(words) > 1 else sys.stdin.buffer.read()
+        if not value and len(words) == 1:  # the command before the pipe failed; an empty value is written as ""
+            raise bad_arguments("put command needs 1 argument and input from stdin or 2 arguments")
     return rpc.PutRequest(
-        key=key,
+        key=os.fsencode(words[0]),
         value=value,
         lease=lease_id,
         prev_kv=prev_kv,

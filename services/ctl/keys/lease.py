@@ -106,7 +106,7 @@ def keep_alive(settings: Settings, words: tuple[str, ...], once: bool) -> None:
         except Failure as failure:
             raise Failure(failure.text, BAD_CONNECTION) from failure
     else:
-        settings.run(lambda client: _renew(client, identity, printer), unlimited=True)
+        settings.follow(lambda client: _renew(client, identity, printer))
 
 
 async def _renew(client: AsyncClient, identity: int, printer: Printer) -> None:

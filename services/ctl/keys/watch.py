@@ -3,8 +3,11 @@
 import asyncio
 import os
 import shlex
+import signal
 import sys
+from collections.abc import Coroutine
 from dataclasses import dataclass
+from typing import Any
 
 import click
 
@@ -12,12 +15,13 @@ from quorate.client.aio import AsyncClient
 from quorate.client.errors import CompactedError, EtcdError
 from quorate.client.ranges import prefix_range
 from quorate.client.watching import AsyncWatch
-from quorate.ctl import go_text
+from quorate.ctl import children, go_text
 from quorate.ctl.commands import command
 from quorate.ctl.failures import ERROR, INTERRUPTED, INVALID_INPUT, Failure, bad_arguments
 from quorate.ctl.flags import Switch, number
 from quorate.ctl.output.printers import Printer, name_of
 from quorate.ctl.settings import Settings
+from quorate.node.process.default_signals import end_on_signals
 from quorate.proto.kv_pb2 import Event
 from quorate.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 
@@ -68,10 +72,24 @@ def watch(settings: Settings, words: tuple[str, ...], interactive: bool, **flags
     """
     printer = settings.printer()
     if interactive:
-        settings.run(lambda client: _converse(client, printer), unlimited=True)
+        settings.follow(lambda client: _with_children(_converse(client, printer)))
         return
     one = wanted(words, **flags)  # type: ignore[arg-type]
-    settings.run(lambda client: _follow(_opened(client, one), one, printer), unlimited=True)
+
+    async def follow(client: AsyncClient) -> None:
+        following = _follow(_opened(client, one), one, printer)
+        await (_with_children(following) if one.program else following)
+
+    settings.follow(follow)
+
+
+async def _with_children(work: Coroutine[Any, Any, None]) -> None:
+    """Let a signal end the running programs before it ends this process."""
+    try:
+        await children.until_stopped(work)
+    except children.Stopped as stopped:
+        end_on_signals()
+        signal.raise_signal(stopped.number)
 
 
 def _opened(client: AsyncClient, one: Wanted) -> AsyncWatch:
@@ -98,11 +116,10 @@ async def _perform(program: tuple[str, ...], response: WatchResponse, event: Eve
         "ETCD_WATCH_VALUE": go_text.quote(event.kv.value),
     }
     try:
-        process = await asyncio.create_subprocess_exec(*program, env=os.environ | described)
+        status = await children.run(program, described)
     except OSError as error:
         print(f"command {_quoted(program)} error ({error.strerror or error})", file=sys.stderr)
         raise Failure("", ERROR) from None
-    status = await process.wait()
     if status:
         shown = f"exit status {status}" if status > 0 else f"signal: {-status}"
         print(f"command {_quoted(program)} error ({shown})", file=sys.stderr)
@@ -114,8 +131,18 @@ def _quoted(program: tuple[str, ...]) -> str:
 
 
 async def _converse(client: AsyncClient, printer: Printer) -> None:
-    watchers: list[AsyncWatch] = []
     followers: list[asyncio.Task[None]] = []
+    try:
+        await _obey(client, printer, followers)
+    finally:
+        for follower in followers:
+            follower.cancel()
+        await asyncio.gather(*followers, return_exceptions=True)
+    raise Failure("error reading watch request line: EOF", INVALID_INPUT)
+
+
+async def _obey(client: AsyncClient, printer: Printer, followers: list[asyncio.Task[None]]) -> None:
+    watchers: list[AsyncWatch] = []
     while text := await asyncio.to_thread(sys.stdin.buffer.readline):
         shown = text.decode(errors="surrogateescape").rstrip("\n")
         match _tokens(shown):
@@ -129,10 +156,6 @@ async def _converse(client: AsyncClient, printer: Printer) -> None:
                     await watching.request_progress()
             case _:
                 print(f"Invalid command {shown} (only support watch)", file=sys.stderr, flush=True)
-    for follower in followers:
-        follower.cancel()
-    await asyncio.gather(*followers, return_exceptions=True)
-    raise Failure("error reading watch request line: EOF", INVALID_INPUT)
 
 
 def _asked(tokens: list[str]) -> Wanted | None:

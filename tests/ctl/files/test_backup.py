@@ -189,8 +189,8 @@ def test_truncated_and_altered_files_are_refused(backup: Path, tmp_path: Path) -
     for content, text in (
         (bytes(altered), "expected sha256 ["),
         (whole[:-32], "snapshot missing hash but --skip-hash-check=false"),
-        (whole[:-4096], "expected sha256 ["),
-        (whole[:-100], "snapshot missing hash but --skip-hash-check=false"),
+        (whole[:-4096], "it is cut off"),
+        (whole[:-100], "it is cut off"),
     ):
         backup.write_bytes(content)
         result = utl("snapshot", "restore", backup, "--data-dir", tmp_path / "new")

@@ -121,9 +121,9 @@ def refused_when_altered(image: Path, directory: Path) -> None:
     other = image.with_name("altered.db")
     for content, text in (
         (bytes(altered), "expected sha256 ["),
-        (whole[: len(whole) // 2 // 4096 * 4096], "snapshot missing hash"),
+        (whole[: len(whole) // 2 // 4096 * 4096], "it is cut off"),
         (whole[:-32], "snapshot missing hash"),
-        (whole[:-4096], "expected sha256 ["),
+        (whole[:-4096], "it is cut off"),
     ):
         other.write_bytes(content)
         refused = run("snapshot", "restore", other, "--data-dir", directory)

@@ -1,13 +1,17 @@
 """The commands that etcdctl lacks, against a real node."""
 
+import io
 import json
+import sys
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from harness.cluster import quorate_cluster
+from quorate.client import Client
 from quorate.ctl import quoratectl
 
 Ctl = Callable[..., str]
@@ -54,6 +58,40 @@ def test_the_last_change_of_a_key_is_undone_without_its_neighbours(ctl):
     assert "no history of key" in ctl("undo", "last/never", status=1)
 
 
+@pytest.mark.parametrize(
+    ("typed", "meanwhile", "status", "left"), [("n", "", 1, "1"), ("y", "2", 1, "2"), ("y", "", 0, "")]
+)
+def test_on_a_terminal_undo_asks_and_deletes_only_what_it_showed(
+    ctl, endpoint, monkeypatch, typed, meanwhile, status, left
+):
+    class Terminal(io.StringIO):
+        def isatty(self):
+            return True
+
+        def readline(self):
+            if meanwhile:
+                client.put(key, meanwhile)
+            return typed
+
+    key = f"asked/{typed}{meanwhile}/k"
+    with Client(endpoint) as client:
+        revision = client.put(key, "1").header.revision
+        monkeypatch.setattr(sys, "stdin", Terminal())
+        monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+        printed = ctl("undo", "--to", str(revision - 1), "--prefix", key[:-1], status=status)
+        assert ("Keys to delete: 1." if status else "RESTORED  LEFT OUT  REVISION") in printed
+        assert (client.value(key) or b"") == left.encode()
+
+
+def test_the_history_has_exact_values_beyond_one_page(ctl, endpoint):
+    values = ["", '{"n": 12345678901234567.890}', *(str(number) * 1_200_000 for number in range(9))]
+    with Client(endpoint) as client:
+        for value in values:
+            client.put("exact", value)
+    shown = [row.partition(" put  ")[2] for row in ctl("history", "exact", "--values").splitlines()]
+    assert [each.strip() for each in reversed(shown)] == ['""', *values[1:]]
+
+
 def test_the_history_shows_when_and_by_what_a_key_was_changed(ctl: Ctl) -> None:
     before = datetime.now(UTC).replace(microsecond=0)
     ctl("put", "who/a", "1")
@@ -91,8 +129,12 @@ def test_a_key_that_is_no_plain_text_is_quoted(ctl: Ctl) -> None:
     assert ctl("tree", "odd/") == '1  "odd/\\x1b[31m\\n"\n'
 
 
-def test_a_profile_becomes_a_table_or_a_picture(ctl: Ctl, tmp_path: Path) -> None:
-    assert "api/__main__" in ctl("profile", "api", "--seconds", "1", "-w", "json")
+def test_a_profile_becomes_a_table_or_a_picture(ctl: Ctl, endpoint: str, tmp_path: Path) -> None:
+    with ThreadPoolExecutor(1) as thread, Client(endpoint) as client:
+        profile = thread.submit(ctl, "profile", "api", "--seconds", "1", "-w", "json")
+        while not profile.done():  # an idle process has no frames to sample
+            client.put("profiled", "v")
+    assert "calls/ring:Ring." in profile.result()
     picture = tmp_path / "api.svg"
     ctl("profile", "api", "--seconds", "1", "--svg", str(picture))
     assert picture.read_text().startswith("<svg")

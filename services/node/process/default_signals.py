@@ -1,0 +1,14 @@
+"""The default effect of SIGTERM and SIGINT, which the kernel does not apply to process 1 of a container."""
+
+import os
+import signal
+
+
+def end_on_signals() -> None:
+    """End this process at once at SIGTERM and SIGINT, until other handlers are installed."""
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, _end if os.getpid() == 1 else signal.SIG_DFL)
+
+
+def _end(number: int, _frame: object) -> None:
+    os._exit(128 + number)
