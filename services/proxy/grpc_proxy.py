@@ -21,6 +21,7 @@ from quorate.api.http.front import Front as Site
 from quorate.api.http.gateway import Gateway
 from quorate.client.endpoints import ChannelOptions
 from quorate.client.methods import MEMBER_LIST
+from quorate.client.tls import RenewedContext
 from quorate.client.tls import TlsFiles as DialFiles
 from quorate.node import logs
 from quorate.node.process import init_system, lifecycle
@@ -94,7 +95,9 @@ async def serve(proxy: GrpcProxy) -> None:
         exchange = _exchange(proxy, upstream, tallies)
         server = await _grpc_server(exchange, proxy.server_options, grpc_path)
         stack.push_async_callback(server.stop, STOP_GRACE_S)
-        served = application(upstream, tallies, _dial_context(proxy.dial_tls))
+        dial_context = RenewedContext(proxy.dial_tls or DialFiles(), alpn=())
+        dial_context.current()  # unusable files stop the start
+        served = application(upstream, tallies, dial_context)
         if proxy.serves_profiles:
             from quorate.api.metrics import profiles
 
@@ -172,8 +175,3 @@ def _listener_tls(proxy: GrpcProxy) -> tuple[TlsFiles | None, ssl.SSLContext | N
 def _judge(files: TlsFiles | None, connection: Any) -> None:
     assert files is not None, "a TLS connection comes from a listener with TLS"
     policy.check_peer(files, connection, None)
-
-
-def _dial_context(files: DialFiles | None) -> ssl.SSLContext:
-    """The TLS context of the HTTP client that fetches pages from endpoints."""
-    return (files or DialFiles()).context(alpn=())

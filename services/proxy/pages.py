@@ -14,6 +14,7 @@ from fastapi.responses import PlainTextResponse
 
 from quorate.client.errors import NoEndpointsError
 from quorate.client.methods import RANGE
+from quorate.client.tls import RenewedContext
 from quorate.node.check import open_directly
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.tallies import Tallies
@@ -24,7 +25,7 @@ METRICS_S: Final = 10.0  # as long as Prometheus waits
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def application(upstream: Upstream, tallies: Tallies, context: ssl.SSLContext) -> FastAPI:
+def application(upstream: Upstream, tallies: Tallies, context: RenewedContext) -> FastAPI:
     """The web application; `context` is used for endpoints with TLS."""
     pages = FastAPI(openapi_url=None)
 
@@ -37,7 +38,7 @@ def application(upstream: Upstream, tallies: Tallies, context: ssl.SSLContext) -
     async def metrics() -> Response:
         for endpoint in random.sample(upstream.endpoints, len(upstream.endpoints)):
             try:
-                text = await asyncio.to_thread(_fetch, endpoint, context)
+                text = await asyncio.to_thread(_fetch, endpoint, context.current())
             except OSError:
                 continue
             return Response(text, media_type=METRICS_TYPE)

@@ -12,7 +12,7 @@ import grpc
 from quorate.api.calls.protocols import Failed
 from quorate.client import methods
 from quorate.client.endpoints import ChannelOptions, parse_all
-from quorate.client.errors import NoEndpointsError
+from quorate.client.errors import LEARNER_TEXT, NoEndpointsError
 from quorate.client.methods import Method
 from quorate.client.tls import TlsFiles
 from quorate.node import logs
@@ -41,7 +41,7 @@ class Upstream:
     async def channel(self, within_s: float | None = None) -> grpc.aio.Channel:
         """A connected channel; NoEndpointsError if no endpoint answers in time."""
         deadline = time.monotonic() + min(within_s or self._dial_s, self._dial_s)
-        candidates = [self._channels.next() for _ in self._channels.endpoints]
+        candidates = self._channels.in_turn()
         for channel in candidates:
             if channel.get_state(try_to_connect=True) is grpc.ChannelConnectivity.READY:
                 return channel
@@ -120,13 +120,18 @@ async def _connected(channel: grpc.aio.Channel) -> grpc.aio.Channel | None:
     while state is not grpc.ChannelConnectivity.READY:
         if state in UNUSABLE and has_tried:
             return None
-        await channel.wait_for_state_change(state)
-        state = channel.get_state(try_to_connect=True)
+        try:
+            await channel.wait_for_state_change(state)
+            state = channel.get_state(try_to_connect=True)
+        except grpc.aio.UsageError:  # the channel was replaced and closed
+            return None
         has_tried = True
     return channel
 
 
 def _may_repeat(path: str, error: grpc.aio.AioRpcError) -> bool:
+    if error.details() == LEARNER_TEXT:
+        return True
     if error.code() is not grpc.StatusCode.UNAVAILABLE:
         return False
     return path in READS or str(error.details()).startswith(NOT_CONNECTED)

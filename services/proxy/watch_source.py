@@ -66,16 +66,19 @@ class Source:
             await asyncio.wait([self._opening[feed][1]])
         return self._by_form.get(form)
 
-    def open(self, form: bytes, watcher: Watcher) -> tuple[Feed, Opened]:
-        """Create a feed for the first watcher of a form. Its client gets the member's answer."""
+    def open(self, form: bytes, watcher: Watcher, start: int) -> tuple[Feed, Opened]:
+        """Create a feed for the first watcher of a form. Its client gets the member's answer.
+
+        The member starts at revision `start`, or at its present for 0.
+        """
         self._last_number += 1
         feed = self._feeds[self._last_number] = Feed(self._last_number, form, self._kept_bytes_max)
         self._by_form.setdefault(form, feed)
         feed.watchers[watcher] = None
         opened: Opened = asyncio.get_running_loop().create_future()
-        self._opening[feed] = watcher.start, opened
+        self._opening[feed] = start, opened
         create = rpc.WatchCreateRequest.FromString(form)
-        create.start_revision, create.watch_id = watcher.start, feed.number
+        create.start_revision, create.watch_id = start, feed.number
         self._ask(rpc.WatchRequest(create_request=create))
         return feed, opened
 

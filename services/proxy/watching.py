@@ -191,7 +191,7 @@ class Conversation:
             self.take(refusal, refusal.SerializeToString())
             return
         watcher = Watcher(self, create.watch_id or self._free_id(), create.start_revision)
-        create.start_revision = create.watch_id = 0
+        start, create.start_revision, create.watch_id = create.start_revision, 0, 0
         form = create.SerializeToString(deterministic=True)
         source = None
         if now is not None:
@@ -201,9 +201,10 @@ class Conversation:
             if feed is not None and feed.has_since(watcher.start):
                 self._join(Place(watcher, feed, shared), now)
                 return
-            if feed is None and not shared.is_over and watcher.start > now.revision - BEHIND_MAX:
-                source = shared
-        await self._open(source or self._own_source(), form, watcher)
+            # A member ignores the progress requests of a stream with a watcher that starts in the future.
+            if feed is None and not shared.is_over and now.revision - BEHIND_MAX < watcher.start <= now.revision + 1:
+                source, start = shared, min(start, now.revision)
+        await self._open(source or self._own_source(), form, watcher, start)
 
     def _join(self, place: Place, now: rpc.ResponseHeader) -> None:
         """Add a watcher to a feed that other clients have opened."""
@@ -213,9 +214,9 @@ class Conversation:
         place.feed.join(place.watcher)
         self._follow(place.source)
 
-    async def _open(self, source: Source, form: bytes, watcher: Watcher) -> None:
+    async def _open(self, source: Source, form: bytes, watcher: Watcher, start: int) -> None:
         """Create a watcher at a member."""
-        feed, opened = source.open(form, watcher)
+        feed, opened = source.open(form, watcher, start)
         self._places[watcher.watch_id] = Place(watcher, feed, source)
         if (await opened).canceled:
             del self._places[watcher.watch_id]

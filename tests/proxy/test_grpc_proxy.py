@@ -27,7 +27,7 @@ from quorate.client.txn import Txn, get, put, value
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2, v3lock_pb2
-from quorate.proxy.__main__ import cli
+from quorate.proxy.commands import cli
 
 NAMESPACE = "team/"
 

@@ -13,7 +13,6 @@ from harness.authority import Authority
 from harness.ports import free_port
 from harness.proxies import command
 from quorate.client.endpoints import ChannelOptions, parse_all
-from quorate.client.errors import NoEndpointsError
 from quorate.client.tls import TlsFiles
 from quorate.ctl import quorateutl
 from quorate.node.tls.certificates import Purpose, Subject
@@ -64,11 +63,9 @@ def test_a_certificate_that_gets_a_name_after_the_start_is_not_used(tmp_path: Pa
 
     async def scenario() -> None:
         channels = Channels(endpoints, TlsFiles(str(authority.ca_file), *own), ChannelOptions())
-        channels.next()
         for named, path in zip(authority.files("root", Subject("root"), Purpose.CLIENT)[:2], own, strict=True):
             shutil.copy(named, path)
-        with pytest.raises(NoEndpointsError):
-            channels.next()
+        assert channels.in_turn() == []
         await channels.close()
 
     asyncio.run(scenario())

@@ -122,6 +122,17 @@ def test_equal_watchers_of_many_clients_need_one_at_the_member(spaced: Proxy) ->
         assert one.progress().watch_id == -1
 
 
+def test_progress_is_answered_in_an_idle_store_beside_a_watcher_of_the_future(spaced: Proxy) -> None:
+    with Client([spaced.endpoint]) as client, watching(spaced.endpoint) as one, watching(spaced.endpoint) as other:
+        now = client.put("idle", "v").header.revision
+        assert other.create(key=b"future", start_revision=now + 100).created
+        assert one.create(key=b"idle").created
+        assert one.progress().header.revision == now
+        assert other.create(key=b"idle", prev_kv=True, start_revision=now + 1).watch_id == 1
+        client.put("idle", "w")
+        assert [(1, now + 1)] == other.revisions(1)
+
+
 def test_a_refused_watcher_gets_the_error_of_the_member(spaced: Proxy) -> None:
     with watching(spaced.endpoint) as stream:
         assert stream.create(key=b"a", watch_id=3).watch_id == 3

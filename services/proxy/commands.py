@@ -1,0 +1,245 @@
+"""`quorate gateway start` and `quorate grpc-proxy start`: etcd's commands and flags."""
+
+from __future__ import annotations
+
+import os
+import ssl
+import sys
+from collections.abc import Coroutine
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from quorate.client.endpoints import RECEIVE_BYTES_MAX, ChannelOptions
+from quorate.client.errors import EtcdError
+from quorate.client.tls import TlsFiles as DialFiles
+from quorate.node import logs
+from quorate.node.settings.cipher_suites import CIPHER_SUITES
+from quorate.node.settings.command_words import command_first
+from quorate.node.settings.config import Config
+from quorate.node.tls.contexts import VERSIONS
+from quorate.node.tls.policy import TlsFiles
+from quorate.proxy import gateway, grpc_proxy
+from quorate.proxy.endpoints import BadEndpoint
+from quorate.proxy.gateway import Gateway
+from quorate.proxy.grpc_proxy import GrpcProxy
+from quorate.proxy.options import DISCOVERY, duration, every, number, switch, text, words
+from quorate.proxy.registration import Registration
+
+KEEPALIVE_NEVER_S: Final = 2_147_483  # the longest interval that gRPC accepts
+NAMES: Final = {"help_option_names": ["-h", "--help"]}
+
+
+class _Group(click.Group):
+    """A group whose command's flags may stand before that command."""
+
+    group_class = type
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, command_first(args, self.commands.__contains__, NAMES["help_option_names"], ()))
+
+
+@click.group(cls=_Group, context_settings=NAMES)
+def cli() -> None:
+    """Run a proxy between clients and a cluster."""
+
+
+@cli.group("gateway")
+def gateway_group() -> None:
+    """Forward TCP connections."""
+
+
+@gateway_group.command("start")
+@words("--endpoints", "127.0.0.1:2379", "Addresses to forward connections to.")
+@DISCOVERY
+@text("--listen-addr", "127.0.0.1:23790", "Address to listen on.")
+@duration("--retry-delay", "1m0s", "Time between two probes of an address that does not answer.")
+@text("--trusted-ca-file", "", "CA of the certificates of discovered endpoints.")
+def start_gateway(endpoints: list[str], retry_delay: int, **rest: Any) -> None:
+    """Forward connections to addresses that answer."""
+    settings = Gateway(endpoints=tuple(endpoints), retry_s=max(retry_delay, 1) / 1000, **rest)
+    _run("gateway", gateway.serve(settings))
+
+
+@cli.group("grpc-proxy")
+def grpc_proxy_group() -> None:
+    """Forward gRPC calls."""
+
+
+LISTENING: Final = every(
+    text("--listen-addr", "127.0.0.1:23790", "Address to listen on."),
+    text("--metrics-addr", "", "Further address, http:// or https://, for /metrics and /health."),
+    text("--cert-file", "", "Certificate shown to clients."),
+    text("--key-file", "", "Key of that certificate."),
+    text("--trusted-ca-file", "", "CA that client certificates are verified with."),
+    text("--client-crl-file", "", "Revoked client certificates."),
+    switch("--auto-tls", "Serve clients with a certificate made at the start."),
+    words("--listen-cipher-suites", "", "TLS cipher suites by their IANA names."),
+    text("--tls-min-version", "TLS1.2", "Lowest TLS version, TLS1.2 or TLS1.3."),
+    text("--tls-max-version", "", "Highest TLS version, TLS1.2 or TLS1.3."),
+    number("--self-signed-cert-validity", 1, "Years for which the certificate of --auto-tls is valid."),
+    text("--data-dir", "default.proxy", "Directory of the certificate of --auto-tls."),
+    number("--max-concurrent-streams", 2**32 - 1, "Streams a client may have open on one connection."),
+    duration("--grpc-keepalive-min-time", "5s", "Shortest time between two pings of a client."),
+    duration("--grpc-keepalive-interval", "2h0m0s", "Silence after which a client connection is probed."),
+    duration("--grpc-keepalive-timeout", "20s", "Time for the answer to a probe."),
+)
+DIALLING: Final = every(
+    words("--endpoints", "127.0.0.1:2379", "Client addresses of the members."),
+    duration("--endpoints-auto-sync-interval", "0s", "Interval for updating the members' addresses; 0: never."),
+    DISCOVERY,
+    text("--cert", "", "Certificate shown to the members; without a common name."),
+    text("--key", "", "Key of that certificate."),
+    text("--cacert", "", "CA of the members' certificates."),
+    switch("--insecure-skip-tls-verify", "Do not verify the members' certificates."),
+    number("--max-send-bytes", 1_572_864, "Largest message sent to a member."),
+    number("--max-recv-bytes", RECEIVE_BYTES_MAX, "Largest message accepted from a member."),
+    duration("--dial-keepalive-time", "0s", "Silence after which a member's connection is probed; 0: never."),
+    duration("--dial-keepalive-timeout", "20s", "Time for the answer to such a probe."),
+    switch("--permit-without-stream", "Probe also while there is no call."),
+)
+IDENTITY: Final = every(
+    text("--namespace", "", "Prefix added to every key of every client."),
+    text("--advertise-client-url", "127.0.0.1:23790", "Address told to clients and registered."),
+    text("--resolver-prefix", "", "Prefix of the keys under which proxies register."),
+    number("--resolver-ttl", 0, "Seconds until the registration of a stopped proxy expires."),
+    switch("--enable-pprof", "Serve profiles of the proxy below /debug/pprof/."),
+    switch("--debug", "Log more."),
+    switch("--experimental-enable-grpc-logging", "The same."),
+    switch("--experimental-serializable-ordering", "Never answer a serializable read with an older state than before."),
+)
+
+
+@grpc_proxy_group.command("start")
+@LISTENING
+@DIALLING
+@IDENTITY
+def start_grpc_proxy(**given: Any) -> None:
+    """Forward calls to members that answer."""
+    try:
+        proxy = _proxy(given)
+    except ValueError as error:
+        _fail(str(error))
+    level = "debug" if given["debug"] or given["experimental_enable_grpc_logging"] else "info"
+    _run("grpc-proxy", grpc_proxy.serve(proxy), level)
+
+
+def _proxy(given: dict[str, Any]) -> GrpcProxy:
+    """Build the proxy from the flags; ValueError with etcd's words if they contradict each other."""
+    prefix, ttl, address = given["resolver_prefix"], given["resolver_ttl"], given["advertise_client_url"]
+    if prefix and ttl < 1:
+        raise ValueError(f"invalid resolver-ttl {ttl}")
+    if not prefix and ttl > 0:
+        raise ValueError(f'invalid resolver-prefix "{prefix}"')
+    if prefix and not address:
+        raise ValueError(f'invalid advertise-client-url "{address}"')
+    _check_tls(given)
+    namespace = os.fsencode(given["namespace"])
+    return GrpcProxy(
+        endpoints=tuple(given["endpoints"]),
+        listen_addr=given["listen_addr"],
+        metrics_addr=given["metrics_addr"],
+        namespace=namespace,
+        registration=Registration(address, prefix, ttl, namespace),
+        dial=_dial_options(given),
+        dial_tls=_dial_tls(given),
+        listen_tls=_listen_tls(given),
+        sync_s=given["endpoints_auto_sync_interval"] / 1000,
+        server_options=_server_options(given),
+        data_dir=Path(given["data_dir"]),
+        certificate_years=given["self_signed_cert_validity"],
+        serves_profiles=given["enable_pprof"],
+        is_ordered=given["experimental_serializable_ordering"],
+        discovery_srv=given["discovery_srv"],
+        discovery_srv_name=given["discovery_srv_name"],
+        insecure_discovery=given["insecure_discovery"],
+    )
+
+
+def _dial_options(given: dict[str, Any]) -> ChannelOptions:
+    probing_ms = given["dial_keepalive_time"]
+    return ChannelOptions(
+        keepalive_time_s=probing_ms / 1000 if probing_ms else KEEPALIVE_NEVER_S,
+        keepalive_timeout_s=given["dial_keepalive_timeout"] / 1000,
+        send_bytes_max=given["max_send_bytes"],
+        receive_bytes_max=given["max_recv_bytes"],
+    )
+
+
+def _dial_tls(given: dict[str, Any]) -> DialFiles | None:
+    ca, cert, key, blind = (given[name] for name in ("cacert", "cert", "key", "insecure_skip_tls_verify"))
+    if bool(cert) != bool(key):
+        raise ValueError("the flags --cert and --key must be given together")
+    return DialFiles(ca or None, cert or None, key or None, skip_verify=blind) if ca or cert or blind else None
+
+
+def _check_tls(given: dict[str, Any]) -> None:
+    lowest, highest = given["tls_min_version"], given["tls_max_version"]
+    if given["auto_tls"] and given["self_signed_cert_validity"] < 1:
+        raise ValueError("selfSignedCertValidity is invalid,it should be greater than 0")
+    for flag, version in (("tls-min-version", lowest), ("tls-max-version", highest)):
+        if version and version not in VERSIONS:
+            raise ValueError(f'{flag} is invalid: unexpected TLS version "{version}" (must be one of: TLS1.2, TLS1.3)')
+    if highest and lowest > highest:
+        raise ValueError(f"min version ({lowest}) is greater than max version ({highest})")
+    if lowest == "TLS1.3" and given["listen_cipher_suites"]:
+        raise ValueError("cipher suites cannot be configured when only TLS1.3 is enabled")
+
+
+def _listen_tls(given: dict[str, Any]) -> TlsFiles | None:
+    cert_file, key_file, auto = given["cert_file"], given["key_file"], given["auto_tls"]
+    if bool(cert_file) != bool(key_file):
+        raise ValueError(f"KeyFile and CertFile must both be present[key: {key_file}, cert: {cert_file}]")
+    if not cert_file and not auto:
+        return None
+    for suite in given["listen_cipher_suites"]:
+        if suite not in CIPHER_SUITES:
+            raise ValueError(f'unexpected TLS cipher suite "{suite}"')
+    return TlsFiles(
+        cert_file=cert_file,
+        key_file=key_file,
+        client_cert_file="",
+        client_key_file="",
+        trusted_ca_file=given["trusted_ca_file"],
+        crl_file=given["client_crl_file"],
+        client_cert_auth=False,
+        allowed_cns=(),
+        allowed_hostnames=(),
+        self_made=auto and not cert_file,
+        verify_address=False,
+        cipher_suites=tuple(given["listen_cipher_suites"]),
+        min_version=given["tls_min_version"],
+        max_version=given["tls_max_version"],
+    )
+
+
+def _server_options(given: dict[str, Any]) -> tuple[tuple[str, int], ...]:
+    """The options of the gRPC server towards clients, under gRPC's names."""
+    return (
+        ("grpc.max_concurrent_streams", min(given["max_concurrent_streams"], 2**31 - 1)),
+        ("grpc.max_receive_message_length", -1),  # the members limit the size of messages
+        ("grpc.max_send_message_length", -1),
+        ("grpc.http2.min_ping_interval_without_data_ms", given["grpc_keepalive_min_time"]),
+        ("grpc.http2.max_ping_strikes", 0 if not given["grpc_keepalive_min_time"] else 2),
+        ("grpc.keepalive_permit_without_calls", 1),
+        ("grpc.keepalive_time_ms", given["grpc_keepalive_interval"] or 2**31 - 1),
+        ("grpc.keepalive_timeout_ms", given["grpc_keepalive_timeout"]),
+    )
+
+
+def _run(name: str, serving: Coroutine[Any, Any, None], level: str = "info") -> None:
+    logs.start(Config(log_level=level), name)
+    import uvloop
+
+    try:
+        uvloop.run(serving)
+    except (BadEndpoint, EtcdError, ValueError, ssl.SSLError) as error:
+        _fail(str(error))
+    except OSError as error:
+        _fail(f"open {error.filename}: {(error.strerror or '').lower()}" if error.filename else str(error))
+
+
+def _fail(sentence: str) -> Any:
+    sys.stderr.write(f"{sentence}\n")
+    sys.exit(1)
