@@ -21,13 +21,13 @@ print(*sorted({name.partition(".")[0] for name in sys.modules} & {"grpc", "crypt
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel, unpacked as an installer unpacks one that contains only Python files."""
+    """The wheel, built from the source distribution and unpacked as an installer does."""
     directory = tmp_path_factory.mktemp("wheel")
-    command = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", str(directory)]
-    built = subprocess.run([*command, str(ROOT / "packaging" / "client")], capture_output=True, text=True, check=False)
-    if "No matching distribution found for hatchling" in built.stderr:
-        pytest.skip("building needs a package index, which cannot be reached")
-    assert built.returncode == 0, built.stderr
+    build = [sys.executable, "-m", "hatchling", "build", "--directory", str(directory), "--target"]
+    subprocess.run([*build, "sdist"], cwd=ROOT / "packaging" / "client", check=True)
+    (source,) = directory.glob("*.tar.gz")
+    subprocess.run(["tar", "--extract", "--file", source], cwd=directory, check=True)
+    subprocess.run([*build, "wheel"], cwd=directory / source.name.removesuffix(".tar.gz"), check=True)
     (wheel,) = directory.glob("*.whl")
     assert wheel.stat().st_size < 300_000
     with zipfile.ZipFile(wheel) as files:
