@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import time
+from collections.abc import Awaitable, Callable
 from functools import cache
 from random import Random
 from typing import TYPE_CHECKING, Final
@@ -22,10 +23,13 @@ from quorate.api.calls.watches import Watches
 from quorate.api.http.asgi import App
 from quorate.api.http.front import Front, MetricsFront
 from quorate.api.http.gateway import Gateway
+from quorate.api.http.node_view import Report
 from quorate.api.http.on_demand import OnDemand
+from quorate.api.http.probes import Probes
 from quorate.api.http2.limits import Limits
 from quorate.api.metrics.activity import Sampler
 from quorate.api.metrics.fellows import Fellows
+from quorate.api.metrics.tally import Outcomes
 from quorate.api.metrics.tally_publisher import Publisher
 from quorate.api.port.grpc import GrpcServer
 from quorate.api.port.listener import HttpServer, Kind, Listener, ListenSocket, open_sockets
@@ -41,12 +45,12 @@ from quorate.api.v3rpc.maintenance import Maintenance
 from quorate.api.v3rpc.recipes import Recipes
 from quorate.api.v3rpc.watch import Watch
 from quorate.node import logs
-from quorate.node.places import CALLS_SOCKET
-from quorate.node.process import lifecycle
+from quorate.node.places import CALLS_SOCKET, LEDGER_FILE
+from quorate.node.process import board, lifecycle
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.node.settings.features import feature_states
-from quorate.node.settings.flags import is_encrypted
+from quorate.node.settings.flags import are_twins, is_encrypted
 from quorate.node.tls import policy
 from quorate.wire.messages import Kind as MessageKind
 from quorate.wire.messages import Part
@@ -55,6 +59,7 @@ from quorate.wire.versions import ETCD_VERSION
 if TYPE_CHECKING:
     from quorate.api.calls.tokens import JsonWebTokens
     from quorate.api.metrics.exposition import Metrics
+    from quorate.api.metrics.page import Ledger
     from quorate.node.tls.expiry import Expiry
 
 log = logs.named()
@@ -131,10 +136,11 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
 
     @cache
     def metrics() -> Metrics:
-        made = make_metrics(calls, server, watches, expiry)
+        made = make_metrics(calls, server, watches, expiry, outcomes)
         made.show_features(feature_states(config.feature_gates))
         return made
 
+    outcomes = Outcomes()
     server = GrpcServer(calls, limits_of(config))
     if config.metrics == "extensive":
         from quorate.api.metrics import timing
@@ -173,14 +179,16 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
             config=config,
             v2_is_open=v2_is_open if config.enable_v2 else None,
         )
-        return make_pages(services, metrics(), config.enable_grpc_gateway, with_profiles=config.enable_pprof)
+        return make_pages(services, config.enable_grpc_gateway, with_profiles=config.enable_pprof)
 
     def make_v2() -> App:
         from quorate.api.http.v2.assembly import make_v2
 
         return make_v2(config, ring, calls, this_node)
 
-    pages = OnDemand("quorate.api.http.pages", make_pages)
+    pages = Probes(
+        this_node, outcomes, make_scrape(config, this_node, metrics), OnDemand("quorate.api.http.pages", make_pages)
+    )
     v2 = OnDemand("quorate.api.http.v2.assembly", make_v2) if config.enable_v2 else None
     front = Front(
         gateway, pages, config.cors, config.host_whitelist, lambda: calls.callers.state.enabled, names_of(config), v2
@@ -202,17 +210,38 @@ def names_of(config: Config) -> list[str]:
     return [socket.gethostname(), *(urlsplit(url).hostname or "" for url in urls)]
 
 
-def make_metrics(calls: Calls, server: GrpcServer, watches: Watches, expiry: Expiry | None) -> Metrics:
+def make_metrics(
+    calls: Calls, server: GrpcServer, watches: Watches, expiry: Expiry | None, outcomes: Outcomes
+) -> Metrics:
     """Create the metrics of this worker. They include events from before the first scrape."""
     from quorate.api.metrics.exposition import Metrics
     from quorate.api.metrics.watch_figures import WatchFigures
 
-    metrics = Metrics()
+    metrics = Metrics(outcomes)
     metrics.before_text = Publisher(metrics, calls.tallies, server).publish
     metrics.registry.register(WatchFigures(watches))
     if expiry is not None:
         metrics.registry.register(expiry)
     return metrics
+
+
+def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) -> Callable[[], Awaitable[str]]:
+    """Create the source of the page /metrics. The metrics library is loaded at the first scrape."""
+    ledger: Ledger | None = None
+    program = board.program_of("api", lifecycle.worker_number())
+
+    async def scrape() -> str:
+        from quorate.api.metrics import page
+
+        nonlocal ledger
+        others = await node.reports()
+        starts = board.starts()
+        if starts and ledger is None:  # without a board, restarts are not noticed
+            ledger = page.Ledger(config.run_path / LEDGER_FILE)
+        own = Report(metrics().text(), program, starts.get(program, 0))
+        return page.merge([own, *others], ledger) + page.restarts(starts)
+
+    return scrape
 
 
 def limits_of(config: Config) -> Limits:
@@ -238,11 +267,15 @@ def client_sockets(config: Config) -> list[ListenSocket]:
     share_port = config.socket_reuse_port or config.api_workers > 1
     # The first worker also serves the connections that consensus forwards from the peer port.
     on_peer_port = [] if lifecycle.worker_number() else open_sockets(f"unix://{config.run_path / CALLS_SOCKET}")
-    return [ListenSocket(bound, None, "peer") for bound in on_peer_port] + [
-        ListenSocket(bound, port if is_encrypted(url) else None, kind)
-        for url, kind in wanted
-        for bound in bind(url, share_port)
-    ]
+    sockets = [ListenSocket(bound, None, "peer") for bound in on_peer_port]
+    urls = [url for url, _ in wanted]
+    for url, kind in wanted:
+        has_twin = any(are_twins(url, other) for other in urls)
+        if is_encrypted(url):
+            sockets += [ListenSocket(bound, port, kind, has_twin) for bound in bind(url, share_port)]
+        elif not has_twin:
+            sockets += [ListenSocket(bound, None, kind) for bound in bind(url, share_port)]
+    return sockets
 
 
 def client_expiry(config: Config) -> Expiry | None:
@@ -268,7 +301,7 @@ def announce_clients(one: ListenSocket, address: str) -> None:
     traffic = {"both": "grpc+http"}.get(one.kind, one.kind)
     if one.tls is not None:
         log.info("serving client traffic securely", traffic=traffic, address=address)
-    else:
+    if one.tls is None or one.is_also_plain:
         log.info("serving client traffic insecurely; this is strongly discouraged!", traffic=traffic, address=address)
 
 

@@ -17,6 +17,7 @@ FATAL_FILE: Final = "fatal"  # in the run directory: the reason why the node has
 NOTIFY_FILE: Final = "notify.sock"  # in the run directory: the supervisor's socket for reports of readiness
 SUPERVISOR_SOCKET: Final = "supervisor.sock"  # in the run directory; supervisord.conf names it too
 CALLS_SOCKET: Final = "calls.sock"  # in the run directory: socket of the first api worker, for clients on the peer port
+LEDGER_FILE: Final = "counters.json"  # in the run directory: the counts of processes that have ended
 RENDERED_FILE: Final = "config.json"  # in the run directory
 LOCK_FILE: Final = "lock"  # in the run directory, locked while the node runs
 RUN_LINK: Final = "run"  # in the data directory: link to the run directory

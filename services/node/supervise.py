@@ -34,6 +34,7 @@ from quorate.node.launcher.watchdog import Watchdog
 from quorate.node.places import (
     CONFIG_VARIABLE,
     FATAL_FILE,
+    LEDGER_FILE,
     RUN_DIR_VARIABLE,
     RUN_LOCK_VARIABLE,
     SUPERVISOR_PID_VARIABLE,
@@ -236,6 +237,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         fcntl.flock(directory, fcntl.LOCK_SH | fcntl.LOCK_NB)
     if "%" in str(run_path):  # supervisor would expand % in values, and print the environment in its error message
         os.environ[RUN_DIR_VARIABLE] = f"/proc/self/fd/{directory}"
+    (run_path / LEDGER_FILE).unlink(missing_ok=True)  # it refers to the starts on the last board
     options = ServerOptions()
     options.realize(["-n", "-s", "-c", sys.argv[1]], doc=__doc__)
     options.first = True

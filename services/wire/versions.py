@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import cache
 from typing import Final
 
 ETCD_VERSION: Final = "3.7.4"
@@ -11,6 +12,7 @@ CLUSTER_VERSION: Final = "3.7.0"  # once all members offer this API
 CLUSTER_VERSION_OF_LEVEL_0: Final = "3.6.0"  # while a member has version 0.1.0, which offers etcd 3.6's
 
 
+@cache
 def release() -> str:
     """The installed version of Quorate itself."""
     from importlib.metadata import PackageNotFoundError, version  # only on request: the import costs memory

@@ -9,9 +9,13 @@ from fastapi import FastAPI
 
 from harness.fakes.calls import FakeCalls
 from harness.fakes.node_view import FakeNode
+from quorate.api.http.node_view import Report
 from quorate.api.http.pages import make_pages
+from quorate.api.http.probes import Probes
 from quorate.api.http.rest.store import Services
 from quorate.api.metrics.exposition import Metrics
+from quorate.api.metrics.page import merge
+from quorate.api.metrics.tally import Outcomes
 from tests.api.exchange import request
 
 VALUE_BYTES_MAX = 1000
@@ -23,14 +27,20 @@ class Pages:
 
     calls: FakeCalls = field(default_factory=FakeCalls)
     node: FakeNode = field(default_factory=FakeNode)
-    metrics: Metrics = field(default_factory=Metrics)
+    metrics: Metrics = field(init=False)
     app: FastAPI = field(init=False)
 
     def __post_init__(self) -> None:
-        self.app = make_pages(Services(self.calls, self.node, VALUE_BYTES_MAX), self.metrics)
+        self.app = make_pages(Services(self.calls, self.node, VALUE_BYTES_MAX))
+        outcomes = Outcomes()
+        self.metrics = Metrics(outcomes)
+        self._probes = Probes(self.node, outcomes, self._scrape, self.app)
+
+    async def _scrape(self) -> str:
+        return merge(map(Report, [self.metrics.text(), *await self.node.statistics()]))
 
     def request(self, method: str, path: str, **options: Any) -> httpx.Response:
-        return request(self.app, method, path, **options)
+        return request(self._probes, method, path, **options)
 
     def get(self, path: str, **options: Any) -> httpx.Response:
         return self.request("GET", path, **options)

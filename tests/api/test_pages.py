@@ -8,11 +8,17 @@ from typing import Any
 import pytest
 
 from quorate.api.http.json_codec import Decoder
+from quorate.api.http.node_view import Report
 from quorate.api.http.openapi_examples import REQUESTS, RESPONSES
 from quorate.api.http.routes import ROUTES
-from quorate.api.metrics.exposition import Metrics, merge
+from quorate.api.metrics import page
+from quorate.api.metrics.exposition import Metrics
 from quorate.wire.versions import ETCD_VERSION
 from tests.api.conftest import Pages
+
+
+def merge(texts: list[str]) -> str:
+    return page.merge(map(Report, texts))
 
 
 def test_an_unknown_path_is_gos_404(pages: Pages) -> None:
@@ -98,9 +104,9 @@ def test_values_common_to_all_workers_are_not_summed() -> None:
 
 def test_two_workers_in_one_process_have_separate_metrics() -> None:
     first, second = Metrics(), Metrics()
-    first.count_health(healthy=True)
-    assert "etcd_server_health_success 1\n" in merge([first.text()])
-    assert "etcd_server_health_success 0\n" in merge([second.text()])
+    first.sent_bytes.inc()
+    assert "etcd_network_client_grpc_sent_bytes_total 1\n" in merge([first.text()])
+    assert "etcd_network_client_grpc_sent_bytes_total 0\n" in merge([second.text()])
 
 
 # Documentation

@@ -13,6 +13,7 @@ from google.protobuf.wrappers_pb2 import StringValue
 from quorate.api.calls.dispatch import NODE_CONTEXT, Calls
 from quorate.api.calls.protocols import Done, Failed, awaited
 from quorate.api.calls.ring import Ring
+from quorate.api.http.node_view import Report
 from quorate.api.metrics.fellows import Fellows
 from quorate.node.process import board
 from quorate.proto import rpc_pb2
@@ -89,23 +90,34 @@ class ThisNode:
         return str(StringValue.FromString(body).value)
 
     async def statistics(self) -> list[str]:
-        """The metrics of the other processes. Processes that do not answer within STATISTICS_TIMEOUT_S are missing."""
+        """The texts of `reports`."""
+        return [report.text for report in await self.reports()]
+
+    async def reports(self) -> list[Report]:
+        """The metrics of the other processes. One that restarts, or is silent for STATISTICS_TIMEOUT_S, is missing."""
         ring = self._ring
         loop = asyncio.get_running_loop()
-        asked: dict[int, asyncio.Future[str]] = {}
+        starts = board.starts()
+        asked: dict[str, asyncio.Future[str]] = {}  # by program
+        numbers = []
         for channel in (ring.consensus, ring.storage, ring.watch, *self._fellows.open):
             if channel.opened:
-                number = next(self._numbers)
-                asked[number] = self._figures[number] = loop.create_future()
-                is_fellow = channel.peer.part is Part.API
-                question = self._fellows.question(number) if is_fellow else _REQUEST_ID.pack(number)
+                numbers.append(number := next(self._numbers))
+                part, worker = channel.peer
+                asked[board.program_of(part.name.lower(), worker)] = self._figures[number] = loop.create_future()
+                question = self._fellows.question(number) if part is Part.API else _REQUEST_ID.pack(number)
                 channel.send(Kind.STATS_READ, question)
         ring.flush_soon()
         if asked:
             await asyncio.wait(asked.values(), timeout=STATISTICS_TIMEOUT_S)
-        for number in asked:
+        for number in numbers:
             self._figures.pop(number, None)
-        return [figures.result() for figures in asked.values() if figures.done()]
+        now = board.starts()
+        return [
+            Report(text.result(), program, starts.get(program, 0))
+            for program, text in asked.items()
+            if text.done() and starts.get(program) == now.get(program)
+        ]
 
     def raft_state(self) -> dict[str, object]:
         """The member's Raft state as this worker knows it."""

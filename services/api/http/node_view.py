@@ -1,8 +1,16 @@
 """The questions that the pages may ask about their node."""
 
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from quorate.proto import rpc_pb2
+
+
+class Report(NamedTuple):
+    """The metrics of one process as Prometheus text."""
+
+    text: str
+    program: str = ""
+    start: int = 0  # 1 for the first process of this program since the node started
 
 
 class NodeView(Protocol):

@@ -1,6 +1,6 @@
-"""All pages of the client port except the JSON gateway, as one FastAPI application.
+"""All pages of the client port except the JSON gateway and the probes, as one FastAPI application.
 
-The OpenAPI document describes both. Unknown paths and wrong methods get the answers of Go's net/http.
+The OpenAPI document describes all three. Unknown paths and wrong methods get the answers of Go's net/http.
 """
 
 from http import HTTPStatus
@@ -14,17 +14,14 @@ from fastapi_offline import FastAPIOffline
 from starlette.exceptions import HTTPException
 
 from quorate.api.calls.protocols import Failed
-from quorate.api.http import console, debug, health, openapi
+from quorate.api.http import console, debug, openapi, probe_paths
 from quorate.api.http.rest import problems, routers, routing
 from quorate.api.http.rest.store import Services
-from quorate.api.http.versions import QUORATE_VERSION
-from quorate.api.http.versions import router as versions_router
 from quorate.api.metrics import profiles
-from quorate.api.metrics.exposition import Metrics
-from quorate.api.metrics.exposition import router as metrics_router
+from quorate.wire.versions import release
 
 
-def make_pages(services: Services, metrics: Metrics, gateway: bool = True, with_profiles: bool = False) -> FastAPI:
+def make_pages(services: Services, gateway: bool = True, with_profiles: bool = False) -> FastAPI:
     """Make the application. Without `gateway`, the gateway's paths are not documented."""
     node = services.node
     pages = FastAPIOffline(
@@ -32,7 +29,7 @@ def make_pages(services: Services, metrics: Metrics, gateway: bool = True, with_
         redoc_url=None,
         static_url="/docs/assets",
         title="Quorate",
-        version=QUORATE_VERSION,
+        version=release(),
         swagger_ui_parameters={"docExpansion": "none", "defaultModelsExpandDepth": 0},
     )
     pages.state.services = services
@@ -40,9 +37,6 @@ def make_pages(services: Services, metrics: Metrics, gateway: bool = True, with_
     pages.include_router(routers.router())
     if services.console != "off":
         pages.include_router(console.router())
-    pages.include_router(health.router(node, metrics))
-    pages.include_router(versions_router(node))
-    pages.include_router(metrics_router(node, metrics))
     pages.include_router(debug.router(node))
     if with_profiles:
         pages.include_router(profiles.router())
@@ -98,6 +92,8 @@ class _Document:
                 operation["security"] = openapi.SECURITY
         components = document.setdefault("components", {})
         components["securitySchemes"] = {"token": {"type": "apiKey", "in": "header", "name": "Authorization"}}
+        document["paths"] |= probe_paths.paths(pages.state.services.node)
+        components["schemas"] |= probe_paths.SCHEMAS
         if self._gateway:
             document["paths"] = {**openapi.paths(), **document["paths"]}
             components["schemas"] = {**components.get("schemas", {}), **openapi.schemas()}
@@ -117,5 +113,5 @@ def _without_fastapis_words(document: dict[str, Any]) -> None:
 
 TAGS = [
     *routers.TAGS,
-    {"name": health.TAG, "description": "Health, versions and figures of this member."},
+    {"name": probe_paths.TAG, "description": "Health, versions and figures of this member."},
 ]

@@ -1,17 +1,10 @@
-"""/metrics: this worker's counters, merged with the metrics of the node's other processes.
+"""The metrics of one api worker."""
 
-Each process has metric names of its own. If several processes report the same name with the same labels, the page shows
-the sum, so that a dashboard made for etcd sees one node. This concerns process_* and the counters of the api workers.
-"""
-
-import gzip
 import resource
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from fastapi import APIRouter, Request
-from fastapi.responses import Response
 from google.protobuf.descriptor import MethodDescriptor
 from prometheus_client import (
     CollectorRegistry,
@@ -21,38 +14,16 @@ from prometheus_client import (
     disable_created_metrics,
     generate_latest,
 )
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
-from prometheus_client.metrics_core import CounterMetricFamily, Metric
+from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
-from prometheus_client.utils import floatToGoString
 
-from quorate.api.http.node_view import NodeView
+from quorate.api.metrics.tally import Outcomes
 from quorate.node.settings.features import FEATURE_GATES
 from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire.errors import Code
 from quorate.wire.versions import ETCD_VERSION
 
-TAG: Final = "Member"
 NETSTAT: Final = Path("/proc/self/net/netstat")
-GZIP_LEVEL: Final = 1  # reduces the size to a twelfth in two milliseconds; higher levels save little
-OLDEST: Final = frozenset({"process_start_time_seconds"})  # the node is as old as its oldest process
-LARGEST: Final = frozenset(  # limits of each process, not shared ones; and facts that every process reports, not counts
-    {
-        "process_max_fds",
-        "os_fd_limit",
-        "process_virtual_memory_max_bytes",
-        "etcd_server_version",
-        "etcd_server_healthcheck",
-        "etcd_server_feature_enabled",
-        "process_network_receive_bytes_total",
-        "process_network_transmit_bytes_total",
-    }
-)
-BARE_COUNTERS: Final = (  # etcd's names without _total
-    "etcd_server_health_success",
-    "etcd_server_health_failures",
-    "etcd_server_learner_promote_successes",
-)
 
 disable_created_metrics()  # type: ignore[no-untyped-call]  # etcd has none, and they double the page
 
@@ -95,10 +66,30 @@ class NetworkBytes(Collector):
         yield CounterMetricFamily("process_network_transmit_bytes", "Bytes sent over the network.", sent)
 
 
+class ProbeMetrics(Collector):
+    """The outcomes of the probes under etcd's names."""
+
+    def __init__(self, outcomes: Outcomes) -> None:
+        self._outcomes = outcomes
+
+    def collect(self) -> Iterable[Metric]:
+        outcomes = self._outcomes
+        yield CounterMetricFamily("etcd_server_health_success", "Times /health said true.", outcomes.health[True])
+        yield CounterMetricFamily("etcd_server_health_failures", "Times /health said false.", outcomes.health[False])
+        runs = CounterMetricFamily("etcd_server_healthchecks", "Health checks run.", labels=("type", "name", "status"))
+        for (kind, name, passed), times in outcomes.checks.items():
+            runs.add_metric((kind, name, "success" if passed else "error"), times)
+        yield runs
+        last = GaugeMetricFamily("etcd_server_healthcheck", "Outcome of the last check.", labels=("type", "name"))
+        for labels, passed in outcomes.latest.items():
+            last.add_metric(labels, passed)
+        yield last
+
+
 class Metrics:
     """The counters of one api worker."""
 
-    def __init__(self) -> None:
+    def __init__(self, outcomes: Outcomes | None = None) -> None:
         self.registry = CollectorRegistry()
         self.before_text: Callable[[], None] = lambda: None  # updates metrics that are counted elsewhere
         ProcessCollector(registry=self.registry)
@@ -108,12 +99,7 @@ class Metrics:
         self._client_requests = self._counter(
             "etcd_server_client_requests", "Requests of clients.", ("type", "client_api_version")
         )
-        self._health_success = self._counter("etcd_server_health_success", "Times /health said true.")
-        self._health_failures = self._counter("etcd_server_health_failures", "Times /health said false.")
-        self._checks = self._counter("etcd_server_healthchecks", "Health checks run.", ("type", "name", "status"))
-        self._check = Gauge(
-            "etcd_server_healthcheck", "Outcome of the last health check.", ("type", "name"), registry=self.registry
-        )
+        self.registry.register(ProbeMetrics(outcomes or Outcomes()))
         self._gauge("etcd_server_version", "Version of the etcd API.", "server_version").labels(ETCD_VERSION).set(1)
         Gauge("quorate_api_workers", "Api processes whose counts are in this page.", registry=self.registry).set(1)
         self.registry.register(NetworkBytes())
@@ -161,15 +147,6 @@ class Metrics:
         if times:
             self._client_requests.labels(kind, client_api_version).inc(times)
 
-    def count_health(self, healthy: bool) -> None:
-        """Count an answer of /health."""
-        (self._health_success if healthy else self._health_failures).inc()
-
-    def count_check(self, kind: str, name: str, passed: bool) -> None:
-        """Count a check of /livez or /readyz."""
-        self._checks.labels(kind, name, "success" if passed else "error").inc()
-        self._check.labels(kind, name).set(passed)
-
     def text(self) -> str:
         """This worker's own metrics as Prometheus text."""
         self.before_text()
@@ -195,77 +172,3 @@ def _grpc_type(method: MethodDescriptor) -> str:
         (True, True): "bidi_stream",
     }
     return kinds[method.client_streaming, method.server_streaming]
-
-
-def merge(texts: Iterable[str]) -> str:
-    """Merge several Prometheus texts. Equal samples are combined, by default added. A family keeps the first HELP and
-    TYPE.
-    """
-    families: dict[str, tuple[list[str], dict[str, float]]] = {}
-    for text in texts:
-        samples: dict[str, float] = {}
-        for line in text.splitlines():
-            if line.startswith("#"):
-                words = line.split(maxsplit=3)
-                if len(words) >= 3 and words[1] in ("HELP", "TYPE"):
-                    heads, samples = families.setdefault(words[2], ([], {}))
-                    if not any(head.startswith(f"# {words[1]} ") for head in heads):
-                        heads.append(line)
-            elif line:
-                name, _, value = line.rpartition(" ")
-                samples[name] = _combined(name, samples.get(name), float(value))
-    lines = []
-    for heads, samples in families.values():
-        lines += heads
-        lines += [f"{name} {_number(value)}" for name, value in samples.items()]
-    merged = "\n".join(lines) + "\n"
-    for name in BARE_COUNTERS:
-        merged = merged.replace(f"{name}_total", name)
-    return merged
-
-
-def _combined(name: str, before: float | None, value: float) -> float:
-    if before is None:
-        return value
-    family = name.partition("{")[0]
-    if family in OLDEST:
-        return min(before, value)
-    if family in LARGEST:
-        return max(before, value)
-    return before + value
-
-
-def _number(value: float) -> str:
-    if value.is_integer():
-        return str(int(value))
-    return str(floatToGoString(value))  # type: ignore[no-untyped-call]
-
-
-def _takes_gzip(accepted: str) -> bool:
-    """Whether an Accept-Encoding allows gzip."""
-    for one in accepted.split(","):
-        coding, _, quality = one.replace(" ", "").partition(";")
-        if coding.lower() == "gzip":
-            return quality.removeprefix("q=").strip("0.") != "" or not quality
-    return False
-
-
-def router(node: NodeView, metrics: Metrics) -> APIRouter:
-    """Serve the page."""
-    pages = APIRouter(tags=[TAG])
-
-    @pages.get(
-        "/metrics",
-        summary="Figures of this member for Prometheus",
-        response_class=Response,
-        responses={200: {"content": {"text/plain": {"example": "etcd_server_has_leader 1\n"}}}},
-    )
-    async def figures(request: Request) -> Response:
-        text = merge([metrics.text(), *await node.statistics()]).encode()
-        if not _takes_gzip(request.headers.get("accept-encoding", "")):
-            return Response(text, media_type=CONTENT_TYPE_PLAIN_0_0_4, headers={"Vary": "Accept-Encoding"})
-        packed = gzip.compress(text, GZIP_LEVEL, mtime=0)
-        headers = {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"}
-        return Response(packed, media_type=CONTENT_TYPE_PLAIN_0_0_4, headers=headers)
-
-    return pages

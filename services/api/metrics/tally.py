@@ -1,7 +1,8 @@
-"""Counts calls by method and by client version since the last scrape."""
+"""Counts calls and probes in plain numbers, so that neither needs the metrics library."""
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 VERSIONS_MAX: Final = 32  # of clients; any further version is counted as unknown
@@ -33,6 +34,20 @@ class Tally:
         """Reset all counts."""
         self.started = self.received = self.sent = self.ok = 0
         self.failed.clear()
+
+
+class Outcomes:
+    """The outcomes of all probes of a worker."""
+
+    def __init__(self) -> None:
+        self.health: Counter[bool] = Counter()  # answers of /health
+        self.checks: Counter[tuple[str, str, bool]] = Counter()  # by kind, name and outcome
+        self.latest: dict[tuple[str, str], bool] = {}
+
+    def count_check(self, kind: str, name: str, passed: bool) -> None:
+        """Count a check of /livez or /readyz."""
+        self.checks[kind, name, passed] += 1
+        self.latest[kind, name] = passed
 
 
 class Requests:

@@ -14,7 +14,7 @@ import asyncio
 import re
 from email.utils import formatdate
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import httptools
 import uvicorn
@@ -25,6 +25,7 @@ from quorate.api.http.asgi import App, Message, Receive, Scope, Send, ends_with_
 
 HEAD_BYTES_MAX: Final = 64 * 1024  # request line and headers; as much as on HTTP/2
 HEAD_TIMEOUT_S: Final = 30.0  # from the first octet of a head to its end
+JOINED_BYTES_MAX: Final = 64 * 1024  # a longer body needs several reads anyway
 INVALID: Final = "Invalid HTTP request received."
 _REQUEST_LINE: Final = re.compile(rb"[\w!#$%&'*+.^`|~-]+ \S+ HTTP/1\.")  # with any method that HTTP allows
 _NOT_ALLOWED: Final = (
@@ -151,6 +152,7 @@ class Http1(HttpToolsProtocol):
             self.send_400_response(INVALID)
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: App) -> None:  # type: ignore[override]
+        cycle.transport = _HeadWithBody(self.transport, self.loop)  # type: ignore[assignment]
         if cycle.scope["http_version"] == "1.0":
             app = _until_closed(cycle, app)
         if ends_with_client(cycle.scope):  # type: ignore[arg-type]
@@ -171,6 +173,49 @@ class Http1(HttpToolsProtocol):
         if self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None
+
+
+class _HeadWithBody:
+    """The transport of one response. Its head waits for the body until the end of the loop's turn.
+
+    uvicorn writes them apart, and some health checkers read only once.
+    """
+
+    def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
+        self._transport = transport
+        self._loop = loop
+        self._head: bytes | None = None  # empty after it was sent
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transport, name)
+
+    def write(self, data: bytes) -> None:
+        if self._head is None:
+            self._head = data
+            self._loop.call_soon(self._send_head)
+        elif self._head and len(data) <= JOINED_BYTES_MAX:
+            data, self._head = self._head + data, b""
+            self._transport.write(data)
+        else:
+            self._send_head()
+            self._transport.write(data)
+
+    def close(self) -> None:
+        self._send_head()
+        self._transport.close()
+
+    def _send_head(self) -> None:
+        head, self._head = self._head, b""
+        if head and not self._transport.is_closing():
+            self._transport.write(head)
+
+
+def _web_socket(**arguments: Any) -> asyncio.Protocol:
+    """Create uvicorn's protocol of a WebSocket. Few nodes see one, and its library would delay the first probe."""
+    from uvicorn.protocols.websockets.auto import AutoWebSocketsProtocol
+
+    assert AutoWebSocketsProtocol is not None, "websockets is a dependency"
+    return AutoWebSocketsProtocol(**arguments)
 
 
 def _until_closed(cycle: RequestResponseCycle, app: App) -> App:
@@ -196,6 +241,7 @@ class Uvicorn:
         self.config = uvicorn.Config(
             app,
             http="httptools",
+            ws=_web_socket,  # type: ignore[arg-type]
             lifespan="off",
             log_config=None,
             access_log=False,

@@ -47,6 +47,7 @@ class ListenSocket(NamedTuple):
     bound: socket.socket
     tls: TlsPort | None = None
     kind: Kind = "both"
+    is_also_plain: bool = False  # beside `tls`; the first octet of a connection decides
 
 
 class HttpServer:
@@ -200,7 +201,7 @@ class Listener:
         factory: Callable[[], asyncio.Protocol] = first
         if one.tls is not None:
             self._ports.add(one.tls)
-            factory = partial(Encrypted, one.tls, first)
+            factory = partial(Encrypted, one.tls, first, one.is_also_plain)
         loop = asyncio.get_running_loop()
         if one.bound.family == socket.AF_UNIX:
             path = str(one.bound.getsockname())

@@ -70,6 +70,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
         "_app",
         "_closing",
         "_incoming",
+        "_is_optional",
         "_make",
         "_outgoing",
         "_port",
@@ -80,8 +81,10 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
         "_transport",
     )
 
-    def __init__(self, port: TlsPort, make: MakeProtocol) -> None:
+    def __init__(self, port: TlsPort, make: MakeProtocol, is_optional: bool = False) -> None:
+        """With `is_optional`, a client that does not begin a handshake is served without TLS and without a name."""
         super().__init__()
+        self._is_optional = is_optional
         self._port = port
         self._make = make
         self._incoming = ssl.MemoryBIO()
@@ -158,6 +161,13 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
         assert transport is not None, "octets came before the connection"
         if self._silent:
             self._silent = False
+            if data[0] != HANDSHAKE_RECORD and self._is_optional:
+                self._end_handshake()
+                plain = self._make("")
+                transport.set_protocol(plain)
+                plain.connection_made(transport)
+                plain.data_received(data)
+                return False
             if data[0] != HANDSHAKE_RECORD:
                 if data.startswith(HTTP_METHODS):
                     transport.write(WRONG_PORT)

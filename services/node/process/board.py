@@ -1,4 +1,4 @@
-"""One page of memory that the processes of a node share: which of them run, which hang, and whether the member joined.
+"""One page of memory that the processes of a node share: their starts, their hangs, and whether the member joined.
 
 Supervisor creates the page and the services inherit its descriptor. So it lives exactly as long as the node, survives
 the restart of a service, and needs neither a disk nor a socket. Each fact is one byte or one aligned word, which needs
@@ -28,6 +28,7 @@ PROGRAMS: Final = ("consensus", "storage", "watch", "api", *(f"api-{number}" for
 _SILENT, _BEATING, _HUNG = 0, 1, 2  # the byte at the offset of a slot; the service writes only _BEATING
 _JOINED_AT: Final = 255
 _PIDS_AT: Final = 256  # a word for each slot: the process that beats in it
+_STARTS_AT: Final = 1024  # a word for each slot: the number of processes that have beaten in it
 
 
 class Board:
@@ -36,7 +37,8 @@ class Board:
     def __init__(self, descriptor: int | None = None) -> None:
         """Map the page of `descriptor`. Without one, the page is private to this process."""
         self.page = mmap.mmap(-1 if descriptor is None else descriptor, BYTES)
-        self.pids = memoryview(self.page)[_PIDS_AT:].cast("i")
+        self.pids = memoryview(self.page)[_PIDS_AT:_STARTS_AT].cast("i")
+        self.starts = memoryview(self.page)[_STARTS_AT:].cast("i")
 
     def take_beat(self, slot: int) -> bool:
         """Whether the service has beaten since the last call."""
@@ -66,15 +68,21 @@ _board = Board()
 _slot = 0
 
 
+def program_of(service: str, worker: int) -> str:
+    """The name of a process in supervisord.conf."""
+    return f"{service}-{worker}" if worker else service
+
+
 def attach(service: str, worker: int) -> None:
     """Use the node's page in this process, as the given service."""
     global _board, _slot
-    program = f"{service}-{worker}" if worker else service
+    program = program_of(service, worker)
     descriptor = os.environ.get(BOARD_VARIABLE, "")
     with suppress(OSError):  # a wrapper in another supervisord.conf may have closed the descriptor
         if program in PROGRAMS and descriptor and NAME in os.readlink(f"/proc/self/fd/{descriptor}"):  # noqa: PTH115 - no path
             _board, _slot = Board(int(descriptor)), PROGRAMS.index(program)
             _board.pids[_slot] = os.getpid()
+            _board.starts[_slot] += 1
             os.close(int(descriptor))
 
 
@@ -89,6 +97,11 @@ def hung() -> tuple[str, ...]:
     if _HUNG not in states:
         return ()
     return tuple(program for slot, program in enumerate(PROGRAMS) if states[slot] == _HUNG and slot != _slot)
+
+
+def starts() -> dict[str, int]:
+    """How often each program was started in this node."""
+    return {program: _board.starts[slot] for slot, program in enumerate(PROGRAMS) if _board.starts[slot]}
 
 
 def complaint(program: str) -> str:

@@ -335,6 +335,13 @@ def is_encrypted(url: str) -> bool:
     return url.startswith(("https://", "unixs://"))
 
 
+def are_twins(url: str, other: str) -> bool:
+    """Whether the URLs name one address, with and without TLS. One client listener serves both."""
+    address = url.partition("://")[2]
+    is_same = address == other.partition("://")[2] and url.startswith("unix") == other.startswith("unix")
+    return is_same and is_encrypted(url) != is_encrypted(other) and not address.endswith(":0")
+
+
 def host_of(url: str) -> str:
     """The host of a URL that `read_urls` accepted, without the brackets of an IPv6 address."""
     host = url.partition("://")[2].rpartition(":")[0]

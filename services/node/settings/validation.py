@@ -156,7 +156,8 @@ def _one_listener_a_port(config: Config) -> None:
     ):
         for url in urls:
             for other, flag in taken:
-                if covers(other, url) or covers(url, other):
+                is_shared = flag == name and "client" in name and flags.are_twins(url, other)
+                if not is_shared and (covers(other, url) or covers(url, other)):
                     raise Invalid(f"cannot listen on {url} ({name}): {other} ({flag}) has the same port")
             taken.append((url, name))
 
