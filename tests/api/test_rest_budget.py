@@ -1,15 +1,20 @@
 """The budget that the requests of a worker share."""
 
 import asyncio
+import json
 from types import SimpleNamespace
 
 import pytest
 
 from quorate.api.http.rest import budget
 from quorate.api.http.rest.budget import MIB, Budget, Memory
+from quorate.api.http.rest.models import Pair
 from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.routing import paced_json
 from quorate.api.http.rest.store import Services, Store
+from quorate.api.http.rest.transactions import Outcome, Result
 from quorate.proto import explore_pb2 as explore
+from quorate.proto import kv_pb2
 from tests.api.exchange import until
 
 
@@ -36,6 +41,23 @@ def test_requests_return_their_memory_however_they_end(pages):
     while not hasattr(layer, "_memory"):
         layer = layer.app
     assert layer._memory.held_bytes == 0
+
+
+def test_a_task_that_outlives_its_request_holds_no_shared_memory():
+    memory = Memory(0)
+    ended = Budget(memory)
+    ended.close()
+    ended.charge(MIB)
+    assert memory.held_bytes == 0
+
+
+@pytest.mark.parametrize("exclude_none", [True, False])
+def test_an_answer_that_is_written_with_pauses_is_the_same(exclude_none):
+    pairs = [Pair.of(kv_pb2.KeyValue(key=b"{", value=value)) for value in (b"\xff", b'"\1{', b"x" * MIB)]
+    outcome = Outcome(succeeded=True, revision=2**62, results=[Result(keys=pairs), Result(keys=[]), Result(put=True)])
+    wanted = outcome.model_dump(exclude_none=exclude_none)
+    answer = asyncio.run(paced_json(outcome, Budget(Memory(0)), exclude_none))
+    assert wanted == json.loads(bytes(answer.body))
 
 
 def test_endless_work_is_ended(monkeypatch):

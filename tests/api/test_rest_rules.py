@@ -282,6 +282,7 @@ def test_large_values_come_in_pages_or_not_at_all(member):
             found += [each["key"] for each in answer.json()[field]]
             cursor = answer.json().get("next")
         assert keys == found
+    assert int(member.root.head("/v1/keys?prefix=large/").headers["content-length"]) > 6_000_000
     changes = member.root.get("/v1/watch", params={"prefix": "large/", "since": since}).json()
     assert (since + 1, 1) == (changes["revision"], len(changes["events"]))
     assert kind(member.root.get("/v1/watch?prefix=large/&initial=true")) == (400, "too-much")

@@ -17,6 +17,7 @@ CHECKS: Final = [
     checks.response_schema_conformance,
 ]
 EXAMPLES = int(os.environ.get("QUORATE_API_EXAMPLES", "1"))  # calls of each operation
+REST_EXAMPLES = max(EXAMPLES, 8)  # below /v1, where no input may cause a server error
 SEED = seeds.fixed(6)
 LEFT_OUT: Final = (  # streams of JSON values, which the checks read as one value, and calls that wait for other clients
     "/v3/maintenance/snapshot",
@@ -48,9 +49,11 @@ def test_the_node_answers_as_documented() -> None:
 
 
 def _ask(operation: "schemathesis.APIOperation[Any, Any, Any, Any]") -> None:
+    is_rest = operation.path.startswith("/v1/")
+
     @seed(SEED)
     @settings(
-        max_examples=EXAMPLES,
+        max_examples=REST_EXAMPLES if is_rest and operation.path not in WAITS else EXAMPLES,
         deadline=None,
         database=None,
         phases=[Phase.explicit, Phase.generate],
@@ -60,6 +63,9 @@ def _ask(operation: "schemathesis.APIOperation[Any, Any, Any, Any]") -> None:
     def asked(case: "schemathesis.Case[Any]") -> None:
         if operation.path in WAITS:
             case.query = {**(case.query or {}), WAITS[operation.path]: 1}
-        case.call_and_validate(timeout=node.ANSWER_S_MAX, checks=CHECKS)
+        if operation.path == "/v1/members" and operation.method == "post":  # the node connects to a new member
+            case.body = {"peer_urls": ["http://127.0.0.1:1"]}
+        answer = case.call_and_validate(timeout=node.ANSWER_S_MAX, checks=CHECKS)
+        assert not is_rest or answer.status_code != 500, answer.text
 
     asked()

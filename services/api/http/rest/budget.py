@@ -89,9 +89,14 @@ class Budget:
         self.held_bytes = size
 
     def renew(self) -> None:
-        """Return the memory and reset the time: at the end of a request, and after each part of a stream."""
+        """Return the memory and reset the time, after each part of a stream."""
         self.hold(0)
         self._worked_s = self._slice_began = 0.0
+
+    def close(self) -> None:
+        """Return the memory for good. Tasks that outlive their request no longer draw on the shared memory."""
+        self.hold(0)
+        self._memory = Memory(0)
 
     def note_wait(self) -> None:
         """Record that the request has waited, which is no work."""

@@ -1,11 +1,13 @@
 """The rules of all routes below /v1, so that no route has to remember them.
 
 `Requests` runs before routing: it opens the budget, serves HEAD, and keeps encoded characters out of the route's way.
-`TypedRoute` runs around each route: it checks parameters, the body, and conditional headers.
+`TypedRoute` runs around each route: it checks parameters, the body, and conditional headers, and it writes
+large answers item by item.
 """
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from functools import wraps
 from typing import Annotated, Any, Final
 from urllib.parse import quote, unquote, unquote_to_bytes
 
@@ -13,6 +15,8 @@ from fastapi import APIRouter, Depends, Header, Request
 from fastapi.dependencies.models import Dependant
 from fastapi.responses import Response
 from fastapi.routing import APIRoute
+from pydantic import BaseModel
+from pydantic_core import to_json
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http import json_text
@@ -21,7 +25,7 @@ from quorate.api.http.conditions import ANY, WEAK, Conditions
 from quorate.api.http.gateway_answers import FAILURE
 from quorate.api.http.origins import GUARDED
 from quorate.api.http.rest import models
-from quorate.api.http.rest.budget import Budget, Memory
+from quorate.api.http.rest.budget import SMALL_BYTES, Budget, Memory
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Services
 from quorate.wire.errors import Code
@@ -58,22 +62,26 @@ class Requests:
 
         async def send_in_pieces(message: Message) -> None:
             body = message.get("body", b"")
-            if len(body) <= PIECE_BYTES or is_head:
+            if len(body) <= PIECE_BYTES:
                 await send(message)
+                return
+            if is_head:
+                await send({**message, "body": b""})
                 return
             budget.hold(max(budget.held_bytes, len(body)))
             for start in range(0, len(body), PIECE_BYTES):
                 has_more = message.get("more_body", False) or start + PIECE_BYTES < len(body)
+                await asyncio.sleep(0)
                 try:
                     async with asyncio.timeout(PIECE_S):
-                        await send({**message, "body": body[start : start + PIECE_BYTES], "more_body": has_more})
+                        await send({**message, "body": bytes(body[start : start + PIECE_BYTES]), "more_body": has_more})
                 except TimeoutError:
                     raise Disconnected from None
 
         try:
             await self._app(routed, receive, send_in_pieces)
         finally:
-            budget.renew()
+            budget.close()
 
 
 async def _conditions(
@@ -109,6 +117,17 @@ def precondition_failed(conditions: Conditions, tag: str | None, exists: bool = 
 class TypedRoute(APIRoute):
     """A route with the common rules."""
 
+    def __init__(self, path: str, endpoint: Callable[..., Coroutine[Any, Any, Any]], **options: Any) -> None:
+        @wraps(endpoint)
+        async def run(**values: Any) -> Any:
+            found = await endpoint(**values)
+            store = values.get("store")
+            if store is None or store.budget.held_bytes <= SMALL_BYTES or not isinstance(found, BaseModel):
+                return found
+            return await paced_json(found, store.budget, self.response_model_exclude_none, self.status_code or 200)
+
+        super().__init__(path, run, **options)
+
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         answer = super().get_route_handler()
         dependants = _dependants(self.dependant)
@@ -126,6 +145,32 @@ class TypedRoute(APIRoute):
             return await answer(await _with_body(request, is_json=self.body_field is not None))
 
         return handle
+
+
+async def paced_json(model: BaseModel, budget: Budget, exclude_none: bool = True, status: int = 200) -> Response:
+    """The answer for a model, written with pauses between the items of its lists. The lists are empty afterwards."""
+    text = bytearray()
+
+    async def write(model: BaseModel) -> None:
+        lists = {name: value for name, value in model if isinstance(value, list)}
+        text.extend(to_json(model, exclude=set(lists), exclude_none=exclude_none)[:-1])
+        for name, items in lists.items():
+            text.extend(b'%b"%b":[' % (b"" if text.endswith(b"{") else b",", name.encode()))
+            items.reverse()
+            while items:  # freeing them all at once would take as long as writing them
+                await budget.pause()
+                item = items.pop()
+                if isinstance(item, BaseModel) and list in map(type, vars(item).values()):
+                    await write(item)
+                else:
+                    text.extend(to_json(item, exclude_none=exclude_none))
+                text.extend(b"," if items else b"")
+            text.extend(b"]")
+        text.extend(b"}")
+
+    budget.note_wait()
+    await write(model)
+    return Response(memoryview(text) if len(text) > PIECE_BYTES else bytes(text), status, media_type="application/json")
 
 
 def _dependants(dependant: Dependant) -> list[Dependant]:

@@ -162,7 +162,7 @@ async def transact(store: Writer, wanted: Transaction) -> Outcome:
     for branch in (request.success, request.failure):
         await _measure(store, [each.request_range for each in branch if each.HasField("request_range")])
     answer = await store.txn(request)
-    results = [_result(response) for response in answer.responses]
+    results = [await _result(store, response) for response in answer.responses]
     return Outcome(succeeded=answer.succeeded, revision=answer.header.revision, results=results)
 
 
@@ -179,7 +179,7 @@ async def _measure(store: Store, reads: list[rpc.RangeRequest]) -> None:
             raise Problem(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
 
 
-def _result(response: rpc.ResponseOp) -> Result:
+async def _result(store: Store, response: rpc.ResponseOp) -> Result:
     found: dict[str, Any] = {}
     match response.WhichOneof("response"):
         case "response_put":
@@ -187,5 +187,5 @@ def _result(response: rpc.ResponseOp) -> Result:
         case "response_delete_range":
             found["deleted"] = response.response_delete_range.deleted
         case _:
-            found["keys"] = [Pair.of(kv) for kv in response.response_range.kvs]
+            found["keys"] = [Pair.of(kv) async for kv in store.budget.paced(response.response_range.kvs)]
     return Result(**found)

@@ -10,16 +10,16 @@ from collections.abc import AsyncIterator, Iterable
 from typing import Annotated, Any, Final
 
 from fastapi import Header, Query, Request
-from fastapi.responses import JSONResponse, Response, StreamingResponse
+from fastapi.responses import Response, StreamingResponse
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest import models
 from quorate.api.http.rest.budget import json_bytes
 from quorate.api.http.rest.following import ended, watching
-from quorate.api.http.rest.models import Who
+from quorate.api.http.rest.models import Model, Who
 from quorate.api.http.rest.names import Prefix, lease_text, query_bytes, split
 from quorate.api.http.rest.problems import TYPE, Problem
-from quorate.api.http.rest.routing import api_router
+from quorate.api.http.rest.routing import api_router, paced_json
 from quorate.api.http.rest.store import PAIR_BYTES, Reader, Store, readable_parts
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
@@ -38,6 +38,14 @@ router = api_router("Keys")
 
 Event = dict[str, Any]
 HELLO: Final[Event] = {"type": "hello"}
+
+
+class Changes(Model):
+    """The answer for `application/json`."""
+
+    revision: int
+    events: list[Any]
+    partial: bool | None = None
 
 
 @router.get(
@@ -103,9 +111,9 @@ async def watch(
     if LINES in accept:
         return await _streamed(following, since, initial, LINES, _line)
     events, revision = await following.once(since, initial, wait)
-    return JSONResponse(
-        {"revision": revision, "events": events, **following.marks}, headers={"Cache-Control": "no-store"}
-    )
+    answer = await paced_json(Changes(revision=revision, events=events, **following.marks), store.budget)
+    answer.headers["Cache-Control"] = "no-store"
+    return answer
 
 
 class Following:
