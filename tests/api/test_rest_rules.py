@@ -241,6 +241,13 @@ def test_concurrent_patches_are_all_applied(member, headers):
 # Exact keys and values
 
 
+def test_a_number_with_thousands_of_digits_gets_a_sentence(member):
+    answer = member.root.post(
+        "/v1/leases", content='{"ttl": ' + "9" * 5000 + "}", headers={"Content-Type": "application/json"}
+    )
+    assert kind(answer) == (400, "bad-parameter")
+
+
 def test_every_key_can_be_addressed_in_the_path_and_in_the_query(member):
     keys = [b"..", b".", b"a/../b", b"/", b"//a/", b"%2F", b"a\n", b"a\nb", b"a+b &key=c", b"?#", bytes(range(256))]
     for key, form in product(keys, ("/v1/{}/{}", "/v1/{}/?key={}")):

@@ -17,6 +17,7 @@ from fastapi.responses import Response
 from fastapi.routing import APIRoute
 from pydantic import BaseModel
 from pydantic_core import to_json
+from starlette.exceptions import HTTPException
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http import json_text
@@ -32,7 +33,7 @@ from quorate.wire.errors import Code
 
 FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
 FORM: Final = b"application/x-www-form-urlencoded"  # the content type that `curl -d` sends
-ITEMS_MIN: Final = 10_000  # of a JSON body; more if --max-txn-ops needs them
+ITEMS_MIN: Final = 5000  # of a JSON body; more if --max-txn-ops needs them
 ITEMS_PER_OPERATION: Final = 16  # a condition and an operation in each branch
 PIECE_BYTES: Final = 256 * 1024  # of an answer; its memory counts until the client has read the last piece but one
 PIECE_S: Final = 60.0
@@ -142,7 +143,11 @@ class TypedRoute(APIRoute):
                 return _selected(conditions, await answer(request))
             if not is_conditional:
                 _check_untagged(conditions, request.method)
-            return await answer(await _with_body(request, is_json=self.body_field is not None))
+            try:
+                return await answer(await _with_body(request, is_json=self.body_field is not None))
+            except HTTPException as error:  # FastAPI cannot convert the body, such as a number with thousands of digits
+                detail = f"the JSON cannot be read: {error.__cause__ or error.detail}"
+                raise Problem(400, "bad-parameter", detail, Code.INVALID_ARGUMENT) from None
 
         return handle
 

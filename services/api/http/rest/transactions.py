@@ -17,6 +17,7 @@ from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Store, Writer
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import errors
 from quorate.wire.errors import Code
 from quorate.wire.ranges import prefix_end
 
@@ -131,9 +132,13 @@ class Transaction(Model):
         }
     }
 
-    conditions: list[Condition] = Field(default=[], alias="if", description="Conditions that must all hold.")
-    then: list[Operation] = Field(default=[], description="Operations if the conditions hold.")
-    otherwise: list[Operation] = Field(default=[], alias="else", description="Operations if they do not.")
+    conditions: list[Condition] = Field(
+        default=[], alias="if", fail_fast=True, description="Conditions that must all hold."
+    )
+    then: list[Operation] = Field(default=[], fail_fast=True, description="Operations if the conditions hold.")
+    otherwise: list[Operation] = Field(
+        default=[], alias="else", fail_fast=True, description="Operations if they do not."
+    )
 
 
 class Result(Model):
@@ -154,6 +159,8 @@ class Outcome(Model):
 
 @router.post("/txn", summary="Compare and change several keys at once", response_model_exclude_none=True)
 async def transact(store: Writer, wanted: Transaction) -> Outcome:
+    if max(len(wanted.conditions), len(wanted.then), len(wanted.otherwise)) > store.services.txn_ops_max:
+        raise Failed(errors.TOO_MANY_OPS.code, errors.TOO_MANY_OPS.text)
     request = rpc.TxnRequest(
         compare=[condition.compare() for condition in wanted.conditions],
         success=[operation.request() for operation in wanted.then],
@@ -170,7 +177,7 @@ async def _measure(store: Store, reads: list[rpc.RangeRequest]) -> None:
     """Raise Problem if the reads of a branch find more than a page. Afterwards it would be too late: storage runs a
     transaction in one piece, and its writes are made.
     """
-    if len(reads) > store.services.txn_ops_max or (len(reads) <= GETS_MAX and not any(r.range_end for r in reads)):
+    if len(reads) <= GETS_MAX and not any(read.range_end for read in reads):
         return
     before = store.budget.held_bytes
     for read in reads:
