@@ -96,6 +96,7 @@ def read(path: Path) -> Settings:
     """Read the settings of a file, with a note for each key that has no effect. Invalid names the key and the fix."""
     settings = Settings()
     given = {key.lower(): value for key, value in _document(path).items() if value is not None}
+    given = {key: value for key, value in given.items() if not (flags.kind_of(key) == URLS and value in ("", []))}
     readers = {key: partial(_value, value, settings) for key, value in given.items() if key not in _SECTIONS}
     unknown = settings.take_all(given, readers)
     for section in _SECTIONS.keys() & given.keys():
@@ -135,7 +136,7 @@ def _parsed(text: str) -> Any:
     if text.lstrip().startswith("{"):
         with contextlib.suppress(ValueError):
             return _as_texts(json.loads(text, parse_int=str, parse_float=str, parse_constant=str))
-    return yaml.load(text, _Loader)  # noqa: S506 - it creates nothing but text
+    return next((one for one in yaml.load_all(text, _Loader) if one is not None), None)  # etcd reads the first only
 
 
 def _as_texts(value: Any) -> Any:

@@ -14,7 +14,7 @@ TRUE: Final = frozenset(("1", "t", "true", "y", "yes", "on"))
 FALSE: Final = frozenset(("0", "f", "false", "n", "no", "off"))
 
 _OCTAL: Final = re.compile(r"[+-]?0[0-7_]+")
-_WHOLE_FLOAT: Final = re.compile(r"[+-]?\d+(\.0*)?([eE]\+?\d{1,2})?")
+_WHOLE_FLOAT: Final = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,2})?")
 
 _DURATION_PART: Final = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
 _UNIT_NS: Final = {"ns": 1, "us": 1e3, "µs": 1e3, "μs": 1e3, "ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}
@@ -38,7 +38,7 @@ def read_int(text: str) -> int:
 
 def read_whole(text: str) -> int:
     """Read an integer, or a float without a fraction: programs write 8589934592.0 or 1e3 into files."""
-    if _WHOLE_FLOAT.fullmatch(text) and not text.isdigit():
+    if _WHOLE_FLOAT.fullmatch(text) and not text.lstrip("+-").isdigit() and float(text).is_integer():
         return int(float(text))
     return read_int(text)
 

@@ -109,7 +109,7 @@ def _add_environment(texts: dict[str, str], environment: Mapping[str, str], sett
     for variable, value in environment.items():
         if right := _right_name(variable):
             settings.note("warn", f"a variable without effect; did you mean {right}?", **{"variable-name": variable})
-        if variable in used or not variable.startswith(ENVIRONMENT_PREFIX):
+        if variable in used or not variable.startswith(ENVIRONMENT_PREFIX) or (not value and variable in names):
             continue
         if names.get(variable) in given:
             raise Conflict(variable)

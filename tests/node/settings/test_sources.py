@@ -41,7 +41,7 @@ def test_used_variable_is_noted() -> None:
     assert note.fields == {"variable-name": "ETCD_NAME", "variable-value": "a"}
 
 
-@pytest.mark.parametrize("value", ["b", "a", ""])
+@pytest.mark.parametrize("value", ["b", "a"])
 def test_variable_for_a_flag_that_is_given_is_fatal(value: str) -> None:
     with pytest.raises(Conflict) as caught:
         gather("--name=a", ETCD_NAME=value)
