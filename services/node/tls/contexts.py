@@ -16,18 +16,22 @@ import ssl
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Any, Final
+from weakref import ref
 
 from quorate.node import logs
 from quorate.node.settings.cipher_suites import CIPHER_SUITES
 from quorate.node.tls import pem
 from quorate.node.tls.failures import explain
 from quorate.node.tls.policy import TlsFiles
+from quorate.wire import system
 
 log = logs.named("tls")
 
 VERSIONS: Final = {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv1_3}
+RETRY_S: Final = 1.0  # after a failed load; its cause may lie outside the files, such as a lack of descriptors
 IN_PLACE_MAX: Final = 64  # contexts for certificates that only Go accepts, kept for later connections
 
 _HANDSHAKE: Final = 22  # RFC 8446: the content type, and the message with the certificates
@@ -109,34 +113,63 @@ class _Current:
 
     def __init__(self, make: Callable[[], ssl.SSLContext], paths: list[str]) -> None:
         self._make = make
-        self._paths = [Path(path) for path in paths]
+        self.paths = paths
+        self._retry_at = inf
         self._stamp = self._stamps()
-        self._context = make()
+        self._load()
+        _in_use.append(ref(self))
 
     def context(self) -> ssl.SSLContext:
-        """The context for the current files. While they are invalid, the last valid one, which is logged once."""
+        """The context for the current files. While they cannot be loaded, the last valid one, which is logged once."""
         stamp = self._stamps()
-        if stamp != self._stamp:
+        is_changed = stamp != self._stamp
+        if is_changed or system.clock.monotonic() >= self._retry_at:
             self._stamp = stamp
             try:
-                self._context = self._make()
+                self._load()
             except (OSError, ValueError) as error:
-                log.warn("keeping the last good certificates", files=[*map(str, self._paths)], error=explain(error))
+                self._retry_at = system.clock.monotonic() + RETRY_S
+                if is_changed:
+                    log.warn("keeping the last good certificates", files=self.paths, error=explain(error))
             else:
-                log.info("loaded new certificates", files=[*map(str, self._paths)])
+                log.info("loaded new certificates", files=self.paths)
         return self._context
 
+    def _load(self) -> None:
+        self._context = self._make()
+        self.certificates = {path: certificates_in(path) for path in self.paths}
+        self._retry_at = inf
+
     def _stamps(self) -> list[tuple[int, int, int]]:
-        return [_stamp(path) for path in self._paths]
+        return [_stamp(Path(path)) for path in self.paths]
+
+
+_in_use: list[ref[_Current]] = []
+
+
+def certificates_in(path: str) -> list[bytes]:
+    """The certificates of a file, in DER; none if it cannot be read."""
+    try:
+        return pem.blocks(Path(path).read_bytes(), "CERTIFICATE")
+    except OSError:
+        return []
+
+
+def loaded_certificates(path: str) -> list[bytes]:
+    """The certificates, in DER, that this process uses from a file; those in it until it is loaded."""
+    users = [current for one in _in_use if (current := one()) is not None and path in current.paths]
+    for current in users:
+        current.context()
+    return [one for current in users for one in current.certificates[path]] if users else certificates_in(path)
 
 
 def _stamp(path: Path) -> tuple[int, int, int]:
-    """A value that changes when a file is written or replaced; zeros while there is none."""
+    """A value that changes when a file is written, replaced or given to another owner; zeros while there is none."""
     try:
         state = path.stat()
     except OSError:
         return (0, 0, 0)
-    return (state.st_mtime_ns, state.st_ino, state.st_size)
+    return (state.st_ctime_ns, state.st_ino, state.st_size)
 
 
 # --- trust ------------------------------------------------------------------------------------------------------------

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Final
 
 from cryptography import x509
@@ -14,7 +14,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from quorate.node import logs
-from quorate.node.tls.certificates import load
+from quorate.node.tls.contexts import loaded_certificates
 from quorate.node.tls.policy import TlsFiles
 
 log = logs.named("tls")
@@ -37,7 +37,7 @@ class Expiry(Collector):
         return []
 
     def collect(self) -> Iterator[Metric]:
-        """Days left of each file's first certificate, negative when it has expired."""
+        """Days left of the first certificate to expire in each file, negative when it has expired."""
         family = GaugeMetricFamily(
             "quorate_certificate_days_left",
             "Days until a certificate in use expires.",
@@ -76,8 +76,9 @@ class Expiry(Collector):
 
 
 def _read(path: str) -> x509.Certificate | None:
-    """The first certificate of a file; None while it cannot be read, for example during a rotation."""
-    try:
-        return load(Path(path).read_bytes())
-    except (OSError, ValueError):
-        return None
+    """The first to expire among the certificates in use from a file. The file may be newer, if its load failed."""
+    certificates = []
+    for block in loaded_certificates(path):
+        with suppress(ValueError):
+            certificates.append(x509.load_der_x509_certificate(block))
+    return min(certificates, key=lambda one: one.not_valid_after_utc, default=None)

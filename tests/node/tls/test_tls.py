@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography.hazmat.primitives import serialization
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from harness.authority import DAY, Authority
@@ -17,6 +18,7 @@ from quorate.api.port.tls import ALPN
 from quorate.node.settings.config import Config
 from quorate.node.tls import certificates, checks, contexts, policy
 from quorate.node.tls.certificates import Purpose, Subject
+from quorate.node.tls.expiry import Expiry
 
 
 @pytest.fixture
@@ -360,3 +362,38 @@ def test_members_from_dns_with_their_own_ca_need_one_for_their_host(authority: A
     shake(serving(authority, "localhost"), dialling(authority, str(authority.ca_file)), "localhost")
     with pytest.raises(ssl.SSLCertVerificationError, match="not valid for 'localhost'"):
         shake(serving(authority, DOMAIN), dialling(authority, str(authority.ca_file)), "localhost")
+
+
+@pytest.mark.parametrize("side", ["listener", "dialler"])
+def test_a_failed_load_is_repeated_and_the_metric_describes_what_is_served(authority, side, monkeypatch) -> None:
+    files = server_files(authority)
+    current = contexts.server_context(files).current if side == "listener" else contexts.DialContexts(files)
+    old_context = current.context()
+
+    def days_left() -> dict[str, float]:
+        (family,) = Expiry("client", files).collect()
+        return {sample.labels["file"]: round(sample.value) for sample in family.samples}
+
+    def refuse(*_arguments) -> None:
+        raise PermissionError(13, "Permission denied")
+
+    before = days_left()
+    Path(files.cert_file).write_bytes(Path(files.cert_file).read_bytes() + short_lived())
+    monkeypatch.setattr(contexts, "RETRY_S", 0.0)
+    with monkeypatch.context() as unreadable:
+        unreadable.setattr(contexts, "load_pair", refuse)
+        assert current.context() is old_context
+        assert before == days_left()
+    assert {**before, files.cert_file: 0} == days_left()
+    assert current.context() is not old_context
+
+
+def short_lived() -> bytes:
+    """A further certificate of a chain, which ends today."""
+    key, name, now = (
+        ec.generate_private_key(ec.SECP256R1()),
+        x509.Name.from_rfc4514_string("CN=short"),
+        datetime.now(UTC),
+    )
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now - DAY, now + DAY / 4)
+    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
