@@ -18,12 +18,15 @@ from typing import Final
 from quorate.api.calls.dispatch import Context, Responses, StreamDone
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.ring import Ring
+from quorate.node import logs
 from quorate.proto.rpc_pb2 import MemberListRequest, SnapshotRequest, SnapshotResponse
 from quorate.wire import errors
 from quorate.wire.backups import DIGEST_BYTES, SIZE, STORAGE_VERSION, pack_order
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import ClusterOp, Op
 from quorate.wire.varints import varint
+
+log = logs.named()
 
 BLOB_BYTES: Final = 32 * 1024
 READ_BYTES: Final = 4 * BLOB_BYTES  # per turn of the event loop; copying them takes a tenth of a millisecond
@@ -145,6 +148,7 @@ class Download:
             self._head += data
             if len(self._head) == SIZE.size:
                 (self._remaining_bytes,) = SIZE.unpack(self._head)
+                log.info("sending database snapshot to client", total_bytes=self._remaining_bytes)
         elif self._remaining_bytes:
             for start in range(0, len(data), BLOB_BYTES):
                 self._say(data[start : start + BLOB_BYTES])
@@ -152,6 +156,7 @@ class Download:
             self._digest += data
             if len(self._digest) == DIGEST_BYTES:
                 self._say(self._digest)
+                log.info("successfully sent database snapshot to client", total_bytes=SIZE.unpack(self._head)[0])
                 self._end(0, "")
 
     def _say(self, blob: bytes) -> None:

@@ -38,6 +38,7 @@ class RoleReports:
         self._endpoint = endpoint
         self._leader_changed = leader_changed
         self._reported_membership: Membership | None = None
+        self._logged_membership = members.current
         self._role = self._role_now()
 
     def send_to(self, neighbour: Channel) -> None:
@@ -51,6 +52,7 @@ class RoleReports:
         if is_placed and self._reported_membership is membership and self.is_published == last.is_published:
             return
         self._reported_membership = membership
+        self._log_changes(membership)
         role = self._role_now()
         if replace(role, commit_index=last.commit_index) == last:
             return
@@ -61,6 +63,26 @@ class RoleReports:
         packed = role.pack()
         for channel in self._endpoint.channels.values():
             channel.send(Kind.ROLE, packed)
+
+    def _log_changes(self, membership: Membership) -> None:
+        """Log in etcd's words how the members have changed."""
+        before, self._logged_membership = self._logged_membership.members, membership
+        for number in before.keys() - membership.members.keys():
+            urls = list(before[number].peer_urls)
+            log.info("removed member", removed_remote_peer_id=f"{number:x}", removed_remote_peer_urls=urls)
+        for number, member in membership.members.items():
+            name, urls = f"{number:x}", list(member.peer_urls)
+            if number not in before:
+                log.info(
+                    "added member",
+                    added_peer_id=name,
+                    added_peer_peer_urls=urls,
+                    added_peer_is_learner=member.is_learner,
+                )
+            elif member.peer_urls != before[number].peer_urls:
+                log.info("updated member", updated_remote_peer_id=name, updated_remote_peer_urls=urls)
+            elif before[number].is_learner and not member.is_learner:
+                log.info("promote member", promoted_member_id=name)
 
     def _note_leader(self, role: Role) -> None:
         own_id = f"{self._member_id:x}"

@@ -338,6 +338,7 @@ class Peers:
         if is_active and peer.active_since is None:
             peer.active_since = system.clock.monotonic()
             log.info("peer became active", peer_id=f"{peer.id:x}")
+            log.info("established TCP streaming connection with remote peer", remote_peer_id=f"{peer.id:x}")
         elif not is_active and peer.active_since is not None:
             peer.active_since = None
             peer.disconnects += 1

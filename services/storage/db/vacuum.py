@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.node import logs
 from quorate.node.buckets import Buckets
 from quorate.storage.db.database import Database, room_for
 from quorate.storage.db.pacing import Rest, next_size
 from quorate.storage.db.schema import PAGE_BYTES
 from quorate.wire import system
+
+log = logs.named()
 
 SLICE_PAGES: Final = 128  # at most; half a megabyte, one to two milliseconds on a fast disk
 SLICE_PAGES_MIN: Final = 8
@@ -31,12 +34,15 @@ class Vacuum:
         free_bytes = self._database.size_bytes - self._database.size_in_use_bytes
         if threshold_bytes and free_bytes >= threshold_bytes:
             self.request()
+        elif threshold_bytes:
+            log.info("Skipping defragmentation", freeable_bytes=free_bytes, threshold_bytes=threshold_bytes)
         return self.is_due
 
     def request(self) -> None:
         """Start, or continue, until no page is free."""
         if not self.is_due:
             self._began = system.clock.perf_counter()
+            log.info("defragmenting", current_db_size_bytes=self._database.size_bytes)
         self.is_due = True
 
     def give_up(self) -> None:
@@ -53,9 +59,11 @@ class Vacuum:
         self._database.note_written(pages * PAGE_BYTES)
         (free,) = connection.execute("PRAGMA freelist_count").fetchone()
         self.is_due = free > 0
-        if not self.is_due:
-            self.seconds.add(system.clock.perf_counter() - self._began)
         self._database.measure()
+        if not self.is_due:
+            self.seconds.add(took_s := system.clock.perf_counter() - self._began)
+            size_bytes = self._database.size_bytes
+            log.info("finished defragmenting directory", current_db_size_bytes=size_bytes, took=f"{took_s:.3f}s")
         spent = system.clock.perf_counter() - started
         self._pages = next_size(pages, spent, SLICE_PAGES_MIN, SLICE_PAGES)
         self.rest.begin(spent)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from quorate.proto import rpc_pb2
+from quorate.storage.machine import audit
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 
@@ -42,6 +43,7 @@ class Alarms:
         if alarm not in self.active:
             self.active.add(alarm)
             self.changes.append((alarm, True))
+            audit.alarm_changed(kind, member_id, is_active=True)
             self._judge()
         return [alarm]
 
@@ -52,6 +54,7 @@ class Alarms:
             return []
         self.active.remove(alarm)
         self.changes.append((alarm, False))
+        audit.alarm_changed(kind, member_id, is_active=False)
         self._judge()
         return [alarm]
 

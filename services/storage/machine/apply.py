@@ -19,7 +19,7 @@ from quorate.node.process.lifecycle import OperatorError
 from quorate.proto import rpc_pb2
 from quorate.storage.db.database import Database
 from quorate.storage.db.records import VALUE_TAG, integer_field
-from quorate.storage.machine import txn
+from quorate.storage.machine import audit, txn
 from quorate.storage.machine.corruption import REPORT
 from quorate.storage.machine.headers import MALFORMED, UNKNOWN, Headers, OutOfSpace, failed
 from quorate.storage.machine.judge import Judge
@@ -35,10 +35,7 @@ from quorate.wire.v2 import Method, V2Error
 from quorate.wire.v2 import Request as V2Request
 from quorate.wire.versions import CLUSTER_VERSION_OF_LEVEL_0
 
-AUTH_COMMANDS: Final = frozenset(
-    {Op.AUTH_ENABLE, Op.AUTH_DISABLE, Op.USER_ADD, Op.USER_DELETE, Op.USER_CHANGE_PASSWORD, Op.USER_GRANT_ROLE}
-    | {Op.USER_REVOKE_ROLE, Op.ROLE_ADD, Op.ROLE_DELETE, Op.ROLE_GRANT_PERMISSION, Op.ROLE_REVOKE_PERMISSION}
-)
+AUTH_COMMANDS: Final = frozenset(audit.AUTH_LINES)
 OPS: Final = frozenset(Op)
 EXPIRE: Final = Struct("<qQ")  # lease id, log index of the last renewal seen
 CHECKPOINT: Final = Struct("<qQI")  # lease id, log index of the last renewal seen, seconds left
@@ -318,7 +315,9 @@ class Applier:
         return self.headers.at(self.store.revision) + response.SerializeToString()
 
     def _change_auth(self, op: int, identity: bytes, body: bytes) -> bytes:
-        response = self.auth.apply(op, self.judge.caller(identity), body)
+        caller = self.judge.caller(identity)
+        response = self.auth.apply(op, caller, body)
+        audit.auth_changed(op, body, caller.name if caller else "")
         return self.headers.at(self.store.revision) + response.SerializeToString()
 
     # --- alarms and quota --------------------------------------------------------------------------------------------

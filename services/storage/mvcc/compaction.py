@@ -19,12 +19,15 @@ from heapq import merge
 from itertools import islice
 from typing import Final
 
+from quorate.node import logs
 from quorate.node.buckets import Buckets
 from quorate.storage.db.pacing import SLICE_SECONDS, Rest, next_size
 from quorate.storage.db.schema import PAGE_BYTES
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT, main_revision
+
+log = logs.named()
 
 SLICE_RECORDS: Final = 400  # a slice ends here or after SLICE_SECONDS
 STEP_RECORDS: Final = 50  # between two checks of the clock
@@ -97,6 +100,7 @@ class Compaction:
             self._target = -1  # the last slices were rolled back: scan again
         if self._target < 0:
             self._target = self._store.compact_revision
+            log.info("compact tree index", revision=self._target)
             self._cursor = max(0, self.finished_revision << MAIN_SHIFT) - 1
             self._is_scanned = False
             self._forget_gathered()
@@ -115,6 +119,8 @@ class Compaction:
         self.slice_ms.add(spent * 1000)
         self._spent_ms += spent * 1000
         if self._target < 0:
+            took = f"{self._spent_ms:.3f}ms"
+            log.info("finished scheduled compaction", compact_revision=self.finished_revision, took=took)
             self.total_ms.add(self._spent_ms)
             self._spent_ms = 0.0
             self.ended_at = system.clock.time()
