@@ -61,7 +61,7 @@ def merged(found: list[rpc_pb2.RangeResponse]) -> rpc_pb2.RangeResponse:
 )
 def test_the_parts_together_equal_a_range(caller: Caller, options: dict[str, object]) -> None:
     found = parts(caller, **options)
-    expected = caller.unary("KV/Range", rpc_pb2.RangeRequest(**{**options, "sort_target": "KEY"}))  # type: ignore[arg-type]
+    expected = caller.unary("KV/Range", rpc_pb2.RangeRequest(**options))  # type: ignore[arg-type]
     assert expected == merged(found)
     assert all(not part.HasField("header") and not part.count and not part.more for part in found[:-1])
 

@@ -39,6 +39,11 @@ def check(request: RangeRequest) -> None:
         raise CallFailed(errors.RANGE_STREAM_FILTER)
 
 
+def _is_one_part(request: RangeRequest) -> bool:
+    """Whether Range answers the request: a count, or keys that are sorted by another target."""
+    return request.count_only or request.sort_target != RangeRequest.KEY
+
+
 def next_limit(limit: int, size: int, wanted_bytes: int) -> int:
     """The number of keys for the next part, chosen so that its size approaches `wanted_bytes`."""
     if size < wanted_bytes // 2:
@@ -88,7 +93,7 @@ class RangeStream:
             return
         self._request = request
         self._limit = max(0, request.limit)
-        if not request.count_only:
+        if not _is_one_part(request):
             request.limit = min(FIRST_KEYS, self._limit or FIRST_KEYS)
         self._callers.identify(self._context, self._identified)
 
@@ -118,7 +123,7 @@ class RangeStream:
             return
         is_local = request.serializable or self._header
         lane = self._ring.local if is_local else self._ring.reads
-        op, then = (Op.RANGE, self._counted) if request.count_only else (Op.RANGE_CHUNK, self._answered)
+        op, then = (Op.RANGE, self._counted) if _is_one_part(request) else (Op.RANGE_CHUNK, self._answered)
         try:
             self._ring.add(lane, op, request.SerializeToString(), then, identity=self._context.identity)
         except CallFailed as failed:
@@ -153,7 +158,7 @@ class RangeStream:
             self._finish(part.pairs, RangeResponse(count=self._keys))
 
     def _counted(self, code: int, message: str, body: bytes) -> None:
-        """Handle the count: of the keys behind the limit, or of the whole range for a count-only request."""
+        """Handle the count of the keys behind the limit, or the answer of a request with one part."""
         if code:
             self._fail(code, message)
         elif self._header:

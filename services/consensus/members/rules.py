@@ -53,9 +53,9 @@ def check_add(membership: Membership, urls: Iterable[str], is_learner: bool, rul
     voters = [member for member in membership.members.values() if not member.is_learner]
     started = sum(member.is_started for member in voters)
     quorum = (len(voters) + 1) // 2 + 1
-    if rules.strict and not is_learner:
+    if rules.strict:
         grows_from_one = started == 1 and len(voters) == 1
-        if started < quorum and not grows_from_one:
+        if started < quorum and not grows_from_one and not is_learner:
             raise CallFailed(errors.MEMBER_NOT_ENOUGH_STARTED)
         connected = sum(member.id in active for member in voters)
         if len(voters) > 1 and connected < quorum:
