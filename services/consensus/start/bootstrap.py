@@ -35,6 +35,7 @@ from quorate.node.settings.config import Config
 log = logs.named("bootstrap")
 
 KEPT_KINDS: Final = frozenset({int(EntryKind.CONF), int(EntryKind.ATTR)})
+RESOLVING_S: Final = 30.0  # etcd's limit
 BOOTSTRAPPED_TIMEOUT_S: Final = 1.0  # etcd: a new member asks its peers whether it was started before
 
 
@@ -63,7 +64,6 @@ def start(
     impossible.
     """
     directory = config.wal_path
-    had_files = any(path.exists() for path in MetaFiles(directory).paths())
     try:
         if help_ is not None and lost_log.is_unfinished(directory):
             lost_log.begin_anew(config, segment_bytes)
@@ -71,7 +71,7 @@ def start(
     except DamagedLog as error:
         damage = error
     except AlreadyBootstrapped:
-        if not had_files and config.initial_cluster_state != "existing":
+        if help_ is None:
             raise
         damage = DamagedLog(str(directory), 0, "all segments are missing")
     if help_ is None:
@@ -88,7 +88,7 @@ def _begin(config: Config, fetch: FetchMembers, segment_bytes: int, patience: Pa
         if Wal.exists(directory):
             return restart(config, segment_bytes)
         is_joining = config.initial_cluster_state == "existing"
-        meta = joined(config, fetch, patience) if is_joining else founded(config, fetch)
+        meta = joined(config, fetch, patience) if is_joining else founded(config, fetch, patience)
         files = MetaFiles(directory)
         files.write(meta)  # before the log: if there is a log, these files must exist too
         wal = Wal.create(
@@ -162,8 +162,9 @@ def restart(config: Config, segment_bytes: int) -> Start:
 # --- founding ---
 
 
-def founded(config: Config, fetch: FetchMembers) -> Meta:
+def founded(config: Config, fetch: FetchMembers, patience: Patience) -> Meta:
     """The metadata of this member as a founder. Raises OperatorError with etcd's texts."""
+    _wait_for_own_name(config, patience)
     check_names_and_urls(config)
     members = founders(config)
     membership = Membership.founded(list(members.values()))
@@ -171,6 +172,20 @@ def founded(config: Config, fetch: FetchMembers) -> Meta:
     meta = Meta(own, membership)
     refuse_second_bootstrap(meta, config.name, config.initial_members, fetch)
     return meta
+
+
+def _wait_for_own_name(config: Config, patience: Patience) -> None:
+    """Wait until the urls that have to be compared resolve. The name of a pod often appears after its start."""
+    advertised, listed = config.initial_advertise_peer_urls, config.initial_members.get(config.name, [])
+    ends_at = patience.now() + RESOLVING_S
+    for url in [*advertised, *listed] if sorted(advertised) != sorted(listed) else []:
+        while patience.now() < ends_at:
+            try:
+                _resolved(url)
+                break
+            except OSError as error:
+                log.warn("failed to resolve URL Host", url=url, error=error.strerror)
+                patience.sleep(1.0)
 
 
 def founders(config: Config) -> dict[int, Member]:
