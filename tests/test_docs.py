@@ -82,7 +82,7 @@ def commands(program: str) -> list[str]:
 @pytest.mark.parametrize("command", sorted(set(commands("quorate"))))
 def test_every_call_of_quorate_has_valid_flags_and_values(command: str) -> None:
     words = re.sub(r"(-urls) …", r"\1 http://10.0.0.1:2380", command).replace("=…,", "=http://10.0.0.1:2380,").split()
-    if words[0] in PROXIES:
+    if words[0] in (*PROXIES, "supervisorctl"):
         return
     words = [word for word in words if word != "…"]
     line = parse_arguments(words)

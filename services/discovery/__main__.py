@@ -21,6 +21,7 @@ from quorate.discovery.registry import Registry
 from quorate.node import launch, logs
 from quorate.node.launcher import run_directory
 from quorate.node.places import CONFIG_VARIABLE, RUN_LOCK_VARIABLE
+from quorate.node.process.default_signals import accept_signals, end_on_signals
 from quorate.node.settings import config as configuration
 from quorate.node.settings.config import Config
 
@@ -34,15 +35,17 @@ def main() -> None:
     logs.start(config, "discovery")
 
     def leave() -> None:
+        run_directory.unlink_from(Path(config.data_dir), config.run_path)
         run_directory.leave(config.run_path, int(os.environ[RUN_LOCK_VARIABLE]))
 
     def stopped(number: int, _frame: object) -> None:
         leave()
-        signal.signal(number, signal.SIG_DFL)
+        end_on_signals()
         signal.raise_signal(number)
 
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, stopped)
+    accept_signals()
     if not segment_paths(config.wal_path):
         try:
             settings = found(config)

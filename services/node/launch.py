@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import sys
 from collections.abc import Mapping
 from dataclasses import replace
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Final, NoReturn
 
 from quorate.node import logs
-from quorate.node.launcher import preparation, run_directory
+from quorate.node.launcher import control, etcd_data, preparation, run_directory, succession
 from quorate.node.places import (
     API_MORE_VARIABLE,
     CONFIG_VARIABLE,
@@ -21,11 +21,15 @@ from quorate.node.places import (
     RUN_DIR_VARIABLE,
     RUN_LOCK_VARIABLE,
     SUPERVISOR_FILE_VARIABLE,
+    TITLE_VARIABLE,
+    UMASK_VARIABLE,
 )
+from quorate.node.process.default_signals import end_on_signals
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import config as configuration
 from quorate.node.settings import flags, ignored, sources, usage, validation
 from quorate.node.settings.config import Config, has_temporary_directory
+from quorate.wire.versions import release
 
 EXIT_ERROR: Final = 1
 EXIT_USAGE: Final = 2
@@ -38,16 +42,25 @@ SUPERVISOR_FILE: Final = Path(__file__).parent / "supervisord.conf"
 
 def main() -> None:
     """Start a node with the arguments and the environment of this process; does not return."""
+    end_on_signals()
     if sys.argv[1:2] and sys.argv[1] in PROXIES:
-        _exec("quorate.proxy", sys.argv[1:], dict(os.environ))
+        succession.become(succession.python("quorate.proxy", *sys.argv[1:]), os.environ)
+    if sys.argv[1:2] == ["supervisorctl"]:
+        control.main(sys.argv[2:], SUPERVISOR_FILE)
+        sys.exit(0)
     line = _command_line(sys.argv[1:])
-    os.umask(0o077)
+    os.environ.setdefault(UMASK_VARIABLE, f"{os.umask(0o077):o}")
+    if Path(sys.argv[0]).name == "etcd":  # start scripts look for their server by this name
+        os.environ[TITLE_VARIABLE] = json.dumps(["etcd", *flags.shown_arguments(sys.argv[1:])])
     logs.start(Config(), "node")
     config = _settings(line)
     try:
         preparation.own_directories(config)
+        if etcd_data.restored_cluster(config) is not None:
+            adoption = succession.python("quorate.ctl.files.adoption", config.data_dir, *sys.orig_argv)
+            succession.become(adoption, os.environ)
         preparation.prepare_data_directory(config)
-        lock = preparation.prepare_run_directory(config)
+        config, lock = preparation.prepare_run_directory(config)
         try:
             preparation.check_extras(config)
             preparation.check_ports(config)
@@ -55,6 +68,7 @@ def main() -> None:
             if not _supervisor_file(os.environ).is_file():
                 raise OperatorError(f"there is no file {_supervisor_file(os.environ)} ({SUPERVISOR_FILE_VARIABLE})")
         except OperatorError:
+            run_directory.unlink_from(Path(config.data_dir), config.run_path)
             run_directory.leave(config.run_path, lock)
             raise
     except OperatorError as error:
@@ -66,14 +80,6 @@ def _refuse(sentence: str) -> NoReturn:
     logs.named().fatal(sentence)
     sys.stderr.write(f"quorate: {sentence}\n")
     sys.exit(EXIT_ERROR)
-
-
-def release() -> str:
-    """Quorate's own version."""
-    try:
-        return version("quorate")
-    except PackageNotFoundError:
-        return "unreleased"
 
 
 def _command_line(arguments: list[str]) -> flags.CommandLine:
@@ -117,6 +123,7 @@ def _settings(line: flags.CommandLine) -> Config:
     except OSError as error:
         _refuse(logs.unwritable(error.filename, error))
     log.info("starting", args=flags.shown_arguments(sys.argv), version=release())
+    log.info("starting an etcd server", **flags.in_force(config))
     for note in found.notes:
         getattr(log, note.level)(note.message, **note.fields)
     for warning in [*validation.warnings(config), *ignored.sentences(config)]:
@@ -139,7 +146,7 @@ def _become_supervisor(config: Config, lock: int) -> NoReturn:
     if not has_temporary_directory():  # SQLite needs one to sort and rebuild
         environment["TMPDIR"] = config.run_dir
     if config.discovery or config.discovery_endpoints or config.discovery_srv:
-        _exec("quorate.discovery", [], environment)
+        succession.become(succession.python("quorate.discovery"), environment)
     exec_supervisor(environment)
 
 
@@ -148,11 +155,10 @@ def resume(config: Config) -> NoReturn:
     necessary.
     """
     try:
-        lock = preparation.prepare_run_directory(config)
+        config, lock = preparation.prepare_run_directory(config)
     except OperatorError:
-        config = replace(config, run_dir="")
         try:
-            lock = preparation.prepare_run_directory(config)
+            config, lock = preparation.prepare_run_directory(replace(config, run_dir=""))
         except OperatorError as error:
             _refuse(str(error))
     _become_supervisor(config, lock)
@@ -160,17 +166,14 @@ def resume(config: Config) -> NoReturn:
 
 def exec_supervisor(environment: dict[str, str]) -> NoReturn:
     """Replace this process by the supervisor of the node whose settings the environment names."""
-    _exec("quorate.node.supervise", [str(_supervisor_file(environment))], environment)
+    title = json.loads(environment.get(TITLE_VARIABLE, "[]"))
+    succession.become(
+        succession.python("quorate.node.supervise", str(_supervisor_file(environment)), *title), environment
+    )
 
 
 def _supervisor_file(environment: Mapping[str, str]) -> Path:
     return Path(environment.get(SUPERVISOR_FILE_VARIABLE, SUPERVISOR_FILE)).resolve()
-
-
-def _exec(module: str, arguments: list[str], environment: dict[str, str]) -> NoReturn:
-    sys.stdout.flush()
-    command = [sys.executable, "-P", "-m", module, *arguments]
-    os.execve(sys.executable, command, environment)  # noqa: S606 - no shell, and nothing of the user's in it
 
 
 if __name__ == "__main__":

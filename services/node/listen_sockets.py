@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import os
 import socket
+from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
+
+from quorate.node.places import UMASK_VARIABLE
 
 EVERYWHERE: Final = frozenset(("", "0.0.0.0", "::"))  # noqa: S104 - the operator says so
 NO_IPV6: Final = frozenset((errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.EPROTONOSUPPORT))
@@ -34,6 +39,35 @@ def bind(host: str, port: int, *, reuse_port: bool = False) -> list[socket.socke
             one.close()
         raise
     return bound
+
+
+def unix_path(url: str) -> str:
+    """The path of a unix URL. etcd writes it in the place of host and port."""
+    parts = urlsplit(url)
+    return parts.netloc + parts.path
+
+
+def bind_unix(url: str) -> socket.socket:
+    """Bind the socket of a unix URL, with the mode that the operator's umask allows; OSError if that fails.
+
+    A socket file whose process has ended is replaced. Anything else at the path is an error.
+    """
+    path = Path(unix_path(url))
+    with contextlib.ExitStack() as on_failure:
+        one = on_failure.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+        if path.is_socket() and not _answers(path):
+            path.unlink()
+        one.bind(str(path))
+        if umask := os.environ.get(UMASK_VARIABLE):
+            with contextlib.suppress(OSError):  # some volumes have no modes
+                path.chmod(0o777 & ~int(umask, 8))
+        on_failure.pop_all()
+    return one
+
+
+def _answers(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
+        return probe.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
 def _addresses(host: str, port: int) -> list[tuple[socket.AddressFamily, Address]]:

@@ -12,6 +12,8 @@ SUPERVISOR_PID_VARIABLE: Final = "QUORATE_SUPERVISOR_PID"  # the process after w
 BOARD_VARIABLE: Final = "QUORATE_BOARD"  # descriptor of the memory that the processes of a node share
 INIT_SOCKET_VARIABLE: Final = "QUORATE_INIT_SOCKET"  # systemd's NOTIFY_SOCKET; the services get another socket
 SUPERVISOR_FILE_VARIABLE: Final = "QUORATE_SUPERVISORD_CONF"  # another supervisord.conf, set by the operator
+UMASK_VARIABLE: Final = "QUORATE_UMASK"  # the operator's umask in octal; the node's own is 077
+TITLE_VARIABLE: Final = "QUORATE_TITLE"  # JSON: the command line that the first process shows, if not its own
 
 FATAL_FILE: Final = "fatal"  # in the run directory: the reason why the node has to stop, written by a service
 NOTIFY_FILE: Final = "notify.sock"  # in the run directory: the supervisor's socket for reports of readiness
@@ -20,5 +22,6 @@ CALLS_SOCKET: Final = "calls.sock"  # in the run directory: socket of the first 
 LEDGER_FILE: Final = "counters.json"  # in the run directory: the counts of processes that have ended
 RENDERED_FILE: Final = "config.json"  # in the run directory
 LOCK_FILE: Final = "lock"  # in the run directory, locked while the node runs
+ADOPTION: Final = "adoption"  # in the data directory, while a directory of etcd is converted
 RUN_LINK: Final = "run"  # in the data directory: link to the run directory
 RUN_NAME: Final = ".run"  # name of the run directory if it has to be inside the data directory

@@ -28,7 +28,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from quorate.node import logs
-from quorate.node.launcher import run_directory
+from quorate.node.launcher import run_directory, succession
 from quorate.node.launcher.outlet import Outlet
 from quorate.node.launcher.watchdog import Watchdog
 from quorate.node.places import (
@@ -40,6 +40,7 @@ from quorate.node.places import (
     SUPERVISOR_PID_VARIABLE,
 )
 from quorate.node.process import board
+from quorate.node.process.default_signals import STOP_SIGNALS, accept_signals
 from quorate.node.process.init_system import Relay, open_relay
 
 # Supervisor imports an HTTP client, which works without TLS, and hashes, which most builds of Python also have without
@@ -55,7 +56,6 @@ from supervisor.supervisord import Supervisor  # noqa: E402
 for _module in _WITHOUT:
     del sys.modules[_module]
 
-STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 EXIT_FATAL: Final = 1
 STOPPING_POLL_S: Final = 0.02  # a group without processes causes no event; supervisor handles one group a turn
 FLUSH_AGAIN_S: Final = 0.1  # while a reader of the node's output is slow
@@ -125,8 +125,10 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
         events.subscribe(events.ProcessStateExitedEvent, self._exited)
         events.subscribe(events.ProcessStateBackoffEvent, self._exited)
         events.subscribe(events.ProcessStateFatalEvent, self._given_up)
+        accept_signals()
+        self.handle_signal()
         for group in sorted(self.process_groups.values()):
-            group.transition()
+            group.transition()  # starts nothing after a signal
         super().runforever()
 
     def handle_signal(self) -> None:
@@ -205,7 +207,9 @@ def _share_board(options: Any) -> Watchdog | None:
 
 
 def main() -> None:
-    """Run the node whose settings the environment names. The only argument is the supervisor configuration file."""
+    """Run the node whose settings the environment names. The arguments are supervisor's file, and a title if any."""
+    if sys.argv[2:]:
+        succession.show_as(sys.argv[2:])
     os.environ[SUPERVISOR_PID_VARIABLE] = str(os.getpid())
     config = SimpleNamespace(**json.loads(Path(os.environ[CONFIG_VARIABLE]).read_bytes()))
     run_path = Path(config.run_dir)
@@ -215,6 +219,7 @@ def main() -> None:
     try:
         node = _run(config, run_path, lock, outlets)
     finally:
+        run_directory.unlink_from(Path(config.data_dir), run_path)
         run_directory.leave(run_path, lock)
     if node.sentence is not None:
         outlets[ERROR_OUTPUT].write(f"quorate: {node.sentence}\n")
@@ -258,7 +263,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         os.close(lock)
         launch.resume(Config(**vars(config)))
     if options.mood == SupervisorStates.RESTARTING:
-        os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - itself again, as supervisorctl reload asks
+        succession.become(sys.orig_argv, os.environ)  # itself again, as `supervisorctl reload` asks
     return node
 
 

@@ -1,9 +1,11 @@
-"""Protobuf varints, for messages that are encoded by hand.
+"""Protobuf varints, for messages that are encoded or read by hand.
 
 Storage has its own encoder with tables for all short numbers, because it writes several for each change.
 """
 
 from __future__ import annotations
+
+from typing import Any
 
 
 def varint(number: int) -> bytes:
@@ -18,3 +20,26 @@ def varint(number: int) -> bytes:
         number >>= 7
     octets.append(number)
     return bytes(octets)
+
+
+def fields(message: bytes) -> dict[int, Any]:
+    """The numbers and byte strings of a message, by field number. ValueError or IndexError if it has anything else."""
+    found: dict[int, Any] = {}
+    at = 0
+    while at < len(message):
+        tag, at = _read(message, at)
+        value, at = _read(message, at)
+        if tag & 7 == 0:
+            found[tag >> 3] = value
+        elif tag & 7 == 2 and at + value <= len(message):
+            found[tag >> 3], at = message[at : at + value], at + value
+        else:
+            raise ValueError("neither a number nor bytes")
+    return found
+
+
+def _read(message: bytes, at: int) -> tuple[int, int]:
+    number = shift = 0
+    while message[at] & 0x80:
+        number, shift, at = number | (message[at] & 0x7F) << shift, shift + 7, at + 1
+    return number | message[at] << shift, at + 1

@@ -27,7 +27,7 @@ import pytest
 from harness import deadlines
 from harness.cluster import wait_until
 from quorate.node.launcher import preparation, run_directory
-from quorate.node.launcher.preparation import BBOLT_MARK
+from quorate.node.launcher.etcd_data import BBOLT_MARK
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 
@@ -522,7 +522,7 @@ def test_sockets_are_in_the_data_directory_if_nothing_else_is_writable(
     config = Config(data_dir=str(tmp_path / "data"))
     assert config.run_path == tmp_path / "data" / ".run"
     preparation.prepare_data_directory(config)
-    lock = preparation.prepare_run_directory(config)
+    config, lock = preparation.prepare_run_directory(config)
     run_directory.leave(config.run_path, lock)
     assert not config.run_path.exists()
 

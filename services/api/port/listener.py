@@ -257,8 +257,9 @@ def open_sockets(url: str, *, share_port: bool = False) -> list[socket.socket]:
     """Open listening sockets for a URL: http, https, unix or unixs. Raises OSError as `bind` does."""
     parts = urlsplit(url)
     if parts.scheme in ("unix", "unixs"):
-        return [_unix_socket(Path(parts.netloc + parts.path))]
-    bound = listen_sockets.bind(parts.hostname or "", parts.port or 0, reuse_port=share_port)
+        bound = [listen_sockets.bind_unix(url)]
+    else:
+        bound = listen_sockets.bind(parts.hostname or "", parts.port or 0, reuse_port=share_port)
     try:
         for one in bound:
             one.listen(BACKLOG)
@@ -268,27 +269,3 @@ def open_sockets(url: str, *, share_port: bool = False) -> list[socket.socket]:
             one.close()
         raise
     return bound
-
-
-def _unix_socket(path: Path) -> socket.socket:
-    """Replace a socket file whose process has ended. Anything else at the path is an error."""
-    bound = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    try:
-        if path.is_socket() and not _answers(path):
-            path.unlink()
-        bound.bind(str(path))
-        bound.listen(BACKLOG)
-        bound.setblocking(False)
-    except OSError:
-        bound.close()
-        raise
-    return bound
-
-
-def _answers(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
-        try:
-            probe.connect(str(path))
-        except OSError:
-            return False
-    return True

@@ -129,7 +129,7 @@ def dial(
     if parts.scheme in ("unix", "unixs"):
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         connection.settimeout(timeout_s)
-        connection.connect(unix_path(url))
+        connection.connect(listen_sockets.unix_path(url))
     else:
         source = (local_host, 0) if local_host else None
         connection = socket.create_connection((parts.hostname or "", parts.port or 80), timeout_s, source)
@@ -193,20 +193,13 @@ def _let_read(connection: socket.socket) -> None:
                 return
 
 
-def unix_path(url: str) -> str:
-    """The path of a unix url. etcd writes it in the place of host and port."""
-    parts = urlsplit(url)
-    return parts.netloc + parts.path
-
-
 def listen(url: str, reuse_port: bool = False) -> list[socket.socket]:
     """Non-blocking listening sockets for a peer url. OperatorError if they cannot be opened."""
     parts = urlsplit(url)
     listeners: list[socket.socket] = []
     try:
         if parts.scheme in ("unix", "unixs"):
-            listeners = [socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)]
-            listeners[0].bind(unix_path(url))
+            listeners = [listen_sockets.bind_unix(url)]
         else:
             listeners = listen_sockets.bind(parts.hostname or "", parts.port or 0, reuse_port=reuse_port)
         for listener in listeners:

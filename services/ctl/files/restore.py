@@ -39,7 +39,7 @@ class Wishes:
     mark_compacted: bool = False
 
 
-def restore(backup: Path, config: Config, wishes: Wishes) -> Meta:
+def restore(backup: Path, config: Config, wishes: Wishes, meta: Meta | None = None) -> Meta:
     """Create the data directory that `config` names. Returns the initial membership. ClickException, OperatorError,
     DamagedDatabase or BboltError if that fails.
     """
@@ -49,7 +49,7 @@ def restore(backup: Path, config: Config, wishes: Wishes) -> Meta:
     begun = directory / LOG_BEGUN
     if config.wal_dir and not _is_empty(config.wal_path) and not _is_begun(begun, config.wal_path):
         raise click.ClickException(f'wal-dir "{config.wal_path}" exists')
-    meta = log.beginning(config)
+    meta = meta or log.beginning(config)
     found = database.digests(backup)
     if not wishes.skip_hash_check:
         check_digest(found)

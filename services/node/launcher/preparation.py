@@ -7,20 +7,19 @@ from __future__ import annotations
 
 import errno
 import os
-import sys
 import tempfile
 import time
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
 from quorate.node import listen_sockets, logs
 from quorate.node.disk.space import is_full
-from quorate.node.launcher import ownership, run_directory
-from quorate.node.places import FATAL_FILE, RUN_LINK, SUPERVISOR_SOCKET
+from quorate.node.launcher import etcd_data, ownership, run_directory
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import advice, flags
-from quorate.node.settings.config import Config
+from quorate.node.settings.config import Config, run_name
 
 CERTIFICATE_FLAGS: Final = (
     *("cert-file", "key-file", "client-cert-file", "client-key-file", "trusted-ca-file", "client-crl-file"),
@@ -32,9 +31,6 @@ TRACING: Final = {  # the extra `tracing`: packages and their modules
     "opentelemetry-sdk": "opentelemetry.sdk",
     "opentelemetry-exporter-otlp-proto-grpc": "opentelemetry.exporter.otlp.proto.grpc",
 }
-
-BBOLT_MARK: Final = (0xED0CDAED).to_bytes(4, sys.byteorder)  # after the header of the page
-BBOLT_MARK_AT: Final = 16
 
 OWNER_ENDS_S: Final = 2.0  # for the services of a killed node, which end a moment after its first process
 OWNER_POLL_S: Final = 0.1
@@ -48,6 +44,7 @@ def own_directories(config: Config) -> None:
     ends_at = time.monotonic() + OWNER_ENDS_S
     while True:
         try:
+            etcd_data.complete_adoption(Path(config.data_dir))
             ownership.take(config, create=True)  # never closed: the kernel releases the locks
         except ownership.InUse as refusal:
             if time.monotonic() >= ends_at:
@@ -76,7 +73,7 @@ def prepare_data_directory(config: Config) -> None:
             _check_access(directory, flag)
     except OSError as error:
         raise OperatorError(f"cannot write to {error.filename} (--data-dir): {_reason(error)}") from None
-    if is_etcds_database(snap / "db"):
+    if etcd_data.is_etcds_database(snap / "db"):
         cure = advice.restore_as_configured(config, snap / "db")
         raise OperatorError(f"{config.data_dir} (--data-dir) holds the data of an etcd; {cure}")
     mode = Path(config.data_dir).stat().st_mode
@@ -111,15 +108,6 @@ def _check_access(directory: Path, flag: str) -> None:
                 "another user" if state.st_uid != os.getuid() else f"this user, with mode {state.st_mode & 0o777:04o}"
             )
             raise OperatorError(f"cannot write to {path} ({flag}): permission denied; it belongs to {owner}")
-
-
-def is_etcds_database(path: Path) -> bool:
-    """Whether the file is a bbolt database, etcd's format: its first page has bbolt's magic number."""
-    try:
-        with path.open("rb") as file:
-            return file.read(len(BBOLT_MARK) + BBOLT_MARK_AT)[BBOLT_MARK_AT:] == BBOLT_MARK
-    except OSError:
-        return False
 
 
 def check_ports(config: Config) -> None:
@@ -174,38 +162,46 @@ def check_certificates(config: Config) -> None:
         raise OperatorError(f"cannot write the certificates of auto-TLS: {_reason(error)}") from None
 
 
-def prepare_run_directory(config: Config) -> int:
-    """Lock the run directory for the life of the node, and link it into the data directory. Returns the lock's
-    descriptor.
+def prepare_run_directory(config: Config) -> tuple[Config, int]:
+    """Lock an empty run directory for the life of the node, and link it into the data directory. Returns the settings
+    that name it, and the lock's descriptor.
+
+    If the node chose the name itself and cannot use it, it chooses another: the remains of a node that ran as another
+    user must not hinder the start.
     """
-    run_path = config.run_path
-    if len(os.fsencode(run_path)) > run_directory.BYTES_MAX:
+    try:
+        try:
+            lock = _lock_run_directory(config.run_path)
+        except OperatorError:
+            if not run_directory.is_derived(config.run_path) or not os.path.lexists(config.run_path):
+                raise
+            config = replace(config, run_dir=str(config.run_path.with_name(run_name(os.urandom(6).hex()))))
+            lock = _lock_run_directory(config.run_path)
+    except run_directory.Taken:
+        raise OperatorError(f"another node is running with {config.data_dir} (--data-dir)") from None
+    os.set_inheritable(lock, True)
+    run_directory.link_from(Path(config.data_dir), config.run_path)
+    return config, lock
+
+
+def _lock_run_directory(path: Path) -> int:
+    if len(os.fsencode(path)) > run_directory.BYTES_MAX:
         raise OperatorError(
-            f"{run_path} is too long a name for the directory of sockets; "
+            f"{path} is too long a name for the directory of sockets; "
             f"name one of at most {run_directory.BYTES_MAX} bytes with --run-dir"
         )
 
     def check(found: os.stat_result) -> None:
         if found.st_uid != os.getuid():
-            raise OperatorError(f"{run_path} (--run-dir) belongs to another user")
-        if found.st_mode & 0o077:
-            raise OperatorError(f"{run_path} (--run-dir) is open to other users; its mode has to be 0700")
+            raise OperatorError(f"{path} (--run-dir) belongs to another user")
+        if found.st_mode & 0o077 and not run_directory.reclaim(path):
+            raise OperatorError(f"{path} (--run-dir) is open to other users; its mode has to be 0700")
 
     try:
-        lock = run_directory.take(run_path, check)
-    except run_directory.Taken:
-        raise OperatorError(f"another node is running with {config.data_dir} (--data-dir)") from None
+        lock = run_directory.take(path, check)
+        run_directory.clear(path)
     except OSError as error:
-        raise OperatorError(f"cannot use {run_path} (--run-dir): {_reason(error)}") from None
-    os.set_inheritable(lock, True)
-    (run_path / FATAL_FILE).unlink(missing_ok=True)
-    (run_path / SUPERVISOR_SOCKET).unlink(missing_ok=True)  # left by a killed node; supervisor would try to contact it
-    link = Path(config.data_dir) / RUN_LINK
-    if link.is_symlink() or not link.exists():
-        if link.is_symlink() and (before := link.readlink()) != run_path:
-            run_directory.leave_abandoned(before)
-        link.unlink(missing_ok=True)
-        link.symlink_to(run_path)
+        raise OperatorError(f"cannot use {path} (--run-dir): {_reason(error)}") from None
     return lock
 
 

@@ -17,14 +17,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from quorate.node.places import LOCK_FILE, RUN_NAME
+from quorate.node.places import LOCK_FILE, RUN_LINK, RUN_NAME
 
 BYTES_MAX: Final = 107 - len("/supervisor.sock.4194304")  # a socket path may have 107; 4194304 is the largest pid
 _DERIVED: Final = re.compile(rf"quorate-\d+-[0-9a-f]{{12}}|{re.escape(RUN_NAME)}")
 _PARTS: Final = "watch|storage|consensus|api"
 _OURS: Final = re.compile(
     r"fatal|(notify|calls)\.sock|counters\.json|config\.(json|draft)|supervisor\.sock(\.\d+)?|supervisord\.(pid|log(\.\d+)?)"
-    rf"|({_PARTS})\.\d+\.(sock|lane|profile)|({_PARTS})(-\d+)?\.log(\.\d+)?"
+    rf"|({_PARTS})\.\d+\.(sock|lane|profile)|({_PARTS})(-\d+)?\.log(\.\d+)?|b\d+\.\d+"
 )
 
 
@@ -50,7 +50,7 @@ def take(path: Path, check: Callable[[os.stat_result], None], waits: Callable[[]
             check(path.stat())
             if path.is_symlink() and path.lstat().st_uid not in (0, os.getuid()):
                 raise PermissionError(errno.EACCES, "is a link that belongs to another user")
-            lock = os.open(path / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            lock = os.open(path / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
             try:
                 _lock(lock, waits)
                 if is_owned(path, lock):
@@ -67,7 +67,7 @@ def leave(path: Path, lock: int) -> None:
     """
     with contextlib.suppress(OSError):
         if is_owned(path, lock):
-            _clear(path)
+            clear(path)
             (path / LOCK_FILE).unlink()
             if is_derived(path):
                 path.rmdir()  # fails if the next node already uses it
@@ -91,7 +91,46 @@ def is_derived(path: Path) -> bool:
     return _DERIVED.fullmatch(path.name) is not None
 
 
-def _clear(path: Path) -> None:
+def reclaim(path: Path) -> bool:
+    """Close a directory to other users again, if it is evidently a node's. Returns whether it was.
+
+    Kubernetes' fsGroup opens all files of a volume to the group at each mount.
+    """
+    if path.is_symlink():
+        return False
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        found = os.fstat(descriptor)
+        names = {entry.name for entry in os.scandir(descriptor)} - {LOCK_FILE}
+        is_ours = is_derived(path) or (not found.st_mode & 0o007 and all(map(_OURS.fullmatch, names)))
+        if not is_ours or found.st_uid != os.getuid():
+            return False
+        os.fchmod(descriptor, 0o700)
+        return True
+    finally:
+        os.close(descriptor)
+
+
+def link_from(data_dir: Path, path: Path) -> None:
+    """Link the directory into the data directory, if that is possible. Clears the target of a killed node's link."""
+    link = data_dir / RUN_LINK
+    with contextlib.suppress(OSError):  # some volumes have no links
+        if link.is_symlink():
+            if (before := link.readlink()) != path:
+                leave_abandoned(before)
+            link.unlink()
+        link.symlink_to(path)
+
+
+def unlink_from(data_dir: Path, path: Path) -> None:
+    """Remove the link of `link_from`."""
+    with contextlib.suppress(OSError):
+        if (data_dir / RUN_LINK).readlink() == path:
+            (data_dir / RUN_LINK).unlink()
+
+
+def clear(path: Path) -> None:
+    """Remove a node's files from a directory that this process has locked."""
     everything = is_derived(path) and not path.is_symlink()
     for entry in list(os.scandir(path)):
         if entry.name == LOCK_FILE or not (everything or _OURS.fullmatch(entry.name)):

@@ -375,7 +375,12 @@ def default_run_dir(data_dir: Path) -> Path:
     import hashlib  # loads OpenSSL, which most services do not need
 
     digest = hashlib.sha256(os.fsencode(os.path.realpath(data_dir))).hexdigest()[:12]
-    return base / f"quorate-{os.getuid()}-{digest}"
+    return base / run_name(digest)
+
+
+def run_name(digest: str) -> str:
+    """The name of a run directory that the node chooses; `digest` has 12 hexadecimal digits."""
+    return f"quorate-{os.getuid()}-{digest}"
 
 
 def has_temporary_directory() -> bool:

@@ -158,6 +158,17 @@ def shown_arguments(arguments: list[str]) -> list[str]:
     return found
 
 
+def in_force(settings: Config) -> dict[str, object]:
+    """All settings for the log, by the names of their flags, without passwords."""
+    found: dict[str, object] = {}
+    for name, flag in FLAGS.items():
+        value = getattr(settings, flag.attribute)
+        if flag.kind == config.DURATION:
+            value = go_values.duration_text(value)
+        found[name] = shown(name, value) if flag.kind == "str" else value
+    return found
+
+
 def kind_of(name: str) -> str:
     """The kind of the value of the flag `name`."""
     name = old_names.RENAMED.get(name, name)

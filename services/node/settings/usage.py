@@ -15,6 +15,9 @@ USAGE: Final = """Usage:
   quorate [flags]
     Start a node.
 
+  quorate supervisorctl [--name NAME | --data-dir DIRECTORY] status | restart SERVICE | tail -f SERVICE
+    Control the processes of a running node.
+
   quorate --version
     Show the version.
 

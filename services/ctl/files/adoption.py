@@ -1,0 +1,65 @@
+"""Takes over a data directory that `etcdutl snapshot restore` made, and keeps the original beside it.
+
+The launcher replaces itself by `python -m quorate.ctl.files.adoption DATA_DIR COMMAND...` and passes on its locks.
+Afterwards this process becomes COMMAND, which is the launcher again.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+from contextlib import suppress
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+import click
+
+from quorate.consensus.members.membership import Member, Membership, Meta
+from quorate.consensus.start.restored_log import FIRST_TERM
+from quorate.ctl.files.bbolt import BboltError
+from quorate.ctl.files.restore import Wishes, restore
+from quorate.node import logs
+from quorate.node.launcher import etcd_data, succession
+from quorate.node.places import ADOPTION
+from quorate.node.process.default_signals import end_on_signals
+from quorate.node.settings.config import Config
+
+
+def adopt(config: Config) -> Path:
+    """Convert the directory. Returns the new place of the original. An interruption leaves a directory that starts."""
+    cluster = etcd_data.restored_cluster(config)
+    if cluster is None:
+        raise click.ClickException("it has changed")
+    members = [Member(one["id"], tuple(sorted(one["peerURLs"])), one.get("name", "")) for one in cluster.members]
+    membership = replace(Membership.founded(members), cluster_id=cluster.cluster_id, index=len(members))
+    meta = Meta(cluster.member_id, membership, len(members), FIRST_TERM)
+    directory = Path(config.data_dir)
+    shutil.rmtree(directory / ADOPTION, ignore_errors=True)
+    draft = replace(config, data_dir=str(directory / ADOPTION))
+    restore(config.database_path, draft, Wishes(skip_hash_check=True), meta)
+    names = (directory / f"member.etcd{f'.{number}' if number else ''}" for number in count())
+    original = config.member_path.rename(next(name for name in names if not name.exists()))
+    etcd_data.complete_adoption(directory)
+    return original
+
+
+def main() -> None:
+    end_on_signals()
+    config = Config(data_dir=sys.argv[1])
+    logs.start(config, "node")
+    try:
+        original = adopt(config)
+    except (click.ClickException, BboltError, OSError) as error:
+        sys.exit(f"quorate: cannot take over {config.data_dir} (--data-dir), which etcdutl restored: {error}")
+    logs.named().info("took over a directory that etcdutl restored", original=str(original))
+    for descriptor in map(int, os.listdir("/proc/self/fd")):  # noqa: PTH208 - numbers
+        with suppress(OSError):
+            if os.path.isdir(descriptor):  # noqa: PTH112 - a descriptor
+                os.close(descriptor)  # the launcher's locks, which moved with the original
+    succession.become(sys.argv[2:], os.environ)
+
+
+if __name__ == "__main__":
+    main()
