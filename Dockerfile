@@ -1,4 +1,4 @@
-FROM python:3.15-slim
+FROM python:3.15-slim AS base
 
 # The dependencies have their own layer, because they change less often than the code.
 WORKDIR /src
@@ -12,8 +12,17 @@ RUN pip install --no-cache-dir --disable-pip-version-check --no-deps . \
     && groupadd --system --gid 2379 quorate \
     && useradd --system --uid 2379 --gid quorate --home-dir /var/lib/quorate --no-create-home quorate \
     && install --directory --mode 0700 --owner quorate --group quorate /var/lib/quorate \
+    && printf '#!/bin/sh\nexec quorate supervisorctl "$@"\n' > /usr/local/bin/supervisorctl \
     && rm -rf /src/*
 
+# In the place of etcd's image (`docker build --target etcd`): its programs, its user root, and no entry point.
+FROM base AS etcd
+RUN cd /usr/local/bin && ln -s quorate etcd && ln -s quoratectl etcdctl && ln -s quorateutl etcdutl
+WORKDIR /var/lib/etcd
+EXPOSE 2379 2380
+CMD ["/usr/local/bin/etcd"]
+
+FROM base
 USER quorate
 WORKDIR /var/lib/quorate
 VOLUME /var/lib/quorate

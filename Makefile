@@ -43,7 +43,7 @@ $(shell rm -rf $(VENV))
 endif
 endif
 
-.PHONY: help run cluster down test test-all test-long retest clients upstream containers etcd constraints chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
+.PHONY: help run cluster down test test-all test-long retest clients upstream kubernetes containers etcd constraints chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -74,6 +74,9 @@ clients: etcd ## run the long tests with third-party clients, also under failure
 
 upstream: etcd ## run etcd's own suite `common` against Quorate; TESTS= is a pattern of names; needs Go
 	$(BIN)/python -m harness.upstream $(if $(TESTS),'$(TESTS)') $(MORE)
+
+kubernetes: etcd ## run a real control plane on three members: moves, kills, an upgrade; needs kubeadm and Kubernetes' servers on PATH
+	$(BIN)/python -m harness.kubernetes $(MORE)
 
 containers: $(DEVELOPED) ## build the image and test the compose files; needs a Docker engine
 	$(SUITE) -o faulthandler_timeout=0 -m containers $(TESTS)

@@ -77,6 +77,11 @@ spec:
             - name: POD
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+          resources:
+            requests: {cpu: 100m, memory: 256Mi}
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}

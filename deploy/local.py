@@ -115,13 +115,11 @@ def report(nodes: list[Local]) -> None:
     for node in nodes:
         print(f"{node.name} serves clients on {node.client_url}, log in {node.log.relative_to(ROOT)}")
     endpoints = ",".join(f"127.0.0.1:{node.client_port}" for node in nodes)
-    quoratectl, supervisorctl = (
-        os.path.relpath(Path(sys.executable).with_name(name)) for name in ("quoratectl", "supervisorctl")
-    )
-    print(f"try: {quoratectl} --endpoints {endpoints} put foo bar (or etcdctl, where it is installed)")
+    quorate = os.path.relpath(Path(sys.executable).with_name("quorate"))
+    print(f"try: {quorate}ctl --endpoints {endpoints} put foo bar (or etcdctl, where it is installed)")
     print(f"in a browser: http://{endpoints.split(',')[0]}/")
     for node in nodes:
-        print(f"processes of {node.name}: {supervisorctl} -s unix://{os.path.relpath(node.socket_name)} status")
+        print(f"processes of {node.name}: {quorate} supervisorctl --name {node.name} status")
     print("stop: make down")
 
 

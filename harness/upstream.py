@@ -29,10 +29,14 @@ FIRST_PROCESS: Final = 'ip link set lo up && "$@"; exit $?'  # the shell stays, 
 WITH_TLS: Final = "|".join(f"{'./' * depth}^Peer(Auto)?TLS_and_" for depth in range(1, 4))  # subtests at any depth
 EXPECTED_FAILURES: Final = {
     "TestAuthority": "it reads the debug output of Go's HTTP/2 server",
-    "TestMemberAdd": "a fault of Quorate: it adds a learner to a cluster that etcd calls unhealthy",
-    "TestKVGetStream": "a fault of Quorate: a range stream ignores a sort target that comes without an order",
-    "TestVerifyHashKVAfterCompactAndDefrag": "a fault of Quorate: the hash at a revision changes with its compaction",
+    "TestVerifyHashKVAfterCompactAndDefrag": "a known difference: no hash is kept of a compacted revision",
 }
+
+
+def isolated(*command: str) -> list[str]:
+    """The command in network and process namespaces of its own."""
+    as_root = ["--map-root-user"] if os.getuid() else []
+    return ["unshare", *as_root, *ISOLATED, "sh", "-c", FIRST_PROCESS, "sh", *command]
 
 
 def fixtures() -> Path:
@@ -52,9 +56,8 @@ def outcome(test: str, certificates: Path, with_tls: bool) -> str:
             (root / tool).symlink_to(reference.DIRECTORY / tool)
         flags = [f"-bin-dir={root}", "-test.v", f"-test.timeout={TEST_S}s", f"-test.run=^{test}$"]
         flags += [] if with_tls else [f"-test.skip={WITH_TLS}"]
-        as_root = ["--map-root-user"] if os.getuid() else []
         done = subprocess.run(
-            ["unshare", *as_root, *ISOLATED, "sh", "-c", FIRST_PROCESS, "sh", str(PROGRAM), *flags],
+            isolated(str(PROGRAM), *flags),
             cwd=root / "common",
             env={"PATH": os.environ["PATH"], "TMPDIR": name, "EXPECT_DEBUG": "1"},
             stdin=subprocess.DEVNULL,

@@ -138,3 +138,41 @@ def test_plain_containers_move_to_tls_one_by_one(tmp_path: Path) -> None:
             command += [f"{tmp_path}{word}" if word.startswith("/") else word for word in files]
             command += ["--endpoints", f"https://127.0.0.1:{port}", "get", "kept", "--print-value-only"]
             assert subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout == "1\n"
+
+
+@pytest.mark.timeout(BUILD_S_MAX + START_S_MAX)
+def test_supervisorctl_works_without_arguments(cluster: Composed) -> None:
+    assert 4 == cluster.compose("exec", "node2", "supervisorctl", "status").count("RUNNING")
+    assert "storage: started" in cluster.compose("exec", "node2", "supervisorctl", "restart", "storage")
+    call(cluster.ports[1], "/v3/kv/put", {"key": "Zm9v", "value": "YmFy"})
+
+
+@pytest.mark.timeout(BUILD_S_MAX + START_S_MAX)
+@pytest.mark.parametrize("command", [("--entrypoint=etcd", "quorate-etcd"), ("quorate-etcd", "/usr/local/bin/etcd")])
+def test_the_image_in_etcds_place_starts_as_pods_start_it(command, tmp_path: Path) -> None:
+    def docker(*words: str) -> str:
+        return subprocess.run(["docker", *words], cwd=ROOT, check=True, capture_output=True, text=True).stdout.strip()
+
+    if not engine_answers():
+        pytest.skip("no Docker engine answers")
+    docker("build", "--target=etcd", "--tag=quorate-etcd", ".")
+    pod = docker(
+        "run",
+        "--detach",
+        "--network=none",
+        "--read-only",
+        f"--volume={tmp_path}:/var/lib/etcd",
+        *command,
+        "--data-dir=/var/lib/etcd",
+    )
+    try:
+        for _ in ("first start", "after a kill"):
+            docker("exec", pod, "python", "-m", "quorate.node.check", "--wait=60")
+            assert "OK" == docker("exec", pod, "etcdctl", "put", "k", "v")
+            assert "etcd" == docker("exec", pod, "cat", "/proc/1/comm")
+            docker("restart", "--signal=KILL", pod)
+        assert docker("exec", pod, "etcdutl", "version").startswith("etcdutl version: 3.7")
+        docker("stop", "--timeout=60", pod)
+        assert "137" != docker("inspect", "--format={{.State.ExitCode}}", pod)
+    finally:
+        docker("rm", "--force", pod)

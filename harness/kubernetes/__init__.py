@@ -1,0 +1,1 @@
+"""A real Kubernetes control plane on Quorate, without a kubelet."""
