@@ -53,7 +53,8 @@ class Member:
         for name, client in (("root", self.root), ("alice", self.alice)):
             session = client.post("/v1/session", json={"name": name, "password": name})
             client.headers["Authorization"] = session.json()["token"]
-        paths = self.root.get("/openapi.json").json()["paths"]
+        description = self.root.get("/openapi.json").json()
+        paths, self.schemas = description["paths"], description["components"]["schemas"]
         self.routes = [
             (method.upper(), path, operation)
             for path, item in paths.items()
@@ -271,6 +272,78 @@ def test_a_missing_value_is_not_empty(member, put):
     member.put("precious")
     assert member.root.post("/v1/txn", json={"then": [{"put": "precious", **put}]}).status_code == 400
     assert member.value("precious") == "1"
+
+
+def optional_fields(member, schema, place=()):
+    """The places of the fields that a body may lack, also inside its lists."""
+    model = member.schemas.get(schema.get("$ref", "").rpartition("/")[2], {})
+    for name, field in model.get("properties", {}).items():
+        if name not in model.get("required", ()):
+            yield (*place, name)
+        yield from optional_fields(member, field.get("items", {}), (*place, name))
+
+
+def with_field(body, place, *value):
+    """The body with this value in the field, or without the field."""
+    name, *inner = place
+    rest = {key: each for key, each in body.items() if key != name}
+    if inner:
+        return rest | {name: [with_field(body[name][0], inner, *value)]}
+    return rest | {name: value[0]} if value else rest
+
+
+def test_a_null_or_missing_field_never_widens_a_request(member):
+    """A field of a new route fails here until it rejects null, or is listed as doing no more without a value."""
+    keys = {"key": "a", "prefix": True}
+    bodies = BODIES | {
+        "/v1/txn": {"if": [{"key": "a", "exists": True}], "then": [{"delete": "a"}], "else": [{"delete": "a"}]},
+        "/v1/undo": {"revision": member.put("walk"), "dry_run": True},
+        "/v1/roles": {"name": "wide", "permissions": [keys]},
+        "/v1/roles/{name}/permissions": keys,
+        "/v1/roles/{name}/permissions/revoke": keys,
+    }
+    narrowing = {"end", "end_base64", "password", "to"}
+    alternatives = {"key_base64", "value", "value_base64", "mod_revision", "create_revision", "version", "lease"}
+    alternatives |= {"put", "get", "get_prefix", "delete_prefix"}  # the body has another field in their place
+    tried = set()
+    for method, path, operation in member.routes:
+        schema = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+        for place in optional_fields(member, schema):
+            if place[-1] in narrowing or (place[-1] in alternatives and path != "/v1/undo"):
+                continue
+            is_needed = place[-1] in ("key", "delete") and path != "/v1/undo"
+            for value in ((None,), ()) if is_needed else ((None,),):
+                body = with_field(bodies.get(path, {}), place, *value)
+                answer = member.root.request(method, target(path, operation), json=body)
+                assert (answer.status_code, answer.json()["code"]) == (400, 3), (path, body)
+                assert "etcdserver" not in answer.text, (path, body)
+                tried.add(path)
+    assert tried >= {"/v1/compact", "/v1/undo", "/v1/txn", "/v1/roles", "/v1/roles/{name}/permissions"}
+
+
+@pytest.mark.parametrize("more", [{"prefix": True, "end": "b"}, {"open": True, "end": "b"}, {"key_base64": "YQ=="}])
+def test_an_ambiguous_permission_makes_no_role(member, more):
+    assert (
+        member.root.post("/v1/roles", json={"name": "wide", "permissions": [{"key": "a", **more}]}).status_code == 400
+    )
+    assert "wide" not in [role["name"] for role in member.root.get("/v1/roles").json()]
+
+
+def test_no_write_ignores_a_part_of_its_request(member):
+    before = member.put("walk", "{}")
+    for method, path, operation in member.routes:
+        url = target(path, operation)
+        names = [each["name"] for each in operation.get("parameters", ()) if each["in"] == "query"]
+        for name in names:
+            assert "two values" in member.root.request(method, f"{url}&{name}=1&{name}=0").text, (path, name)
+            if method != "GET" and name != "key":
+                empty = target(path, operation, **{name: ""})
+                assert member.root.request(method, empty, content="{}").status_code == 400, (path, name)
+        if method == "DELETE":
+            assert "no body" in member.root.request(method, url, json={"dry_run": True}).text, path
+    for method, name in product(("PUT", "PATCH", "DELETE"), ("If-Match", "If-None-Match")):
+        assert member.raw(method, "/v1/keys/walk", b"{}", {name: ""})[0] in (400, 412), (method, name)
+    assert before == member.root.get("/v1/tree").json()["revision"]
 
 
 # Large answers

@@ -1,9 +1,9 @@
 """/v1/session, me, users and roles: log in, and manage permissions."""
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, Self
 
 from fastapi import Path
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from quorate.api.http.rest.cluster import has_leader
 from quorate.api.http.rest.models import Model, Named
@@ -47,6 +47,14 @@ class Keys(Named):
     end_base64: str | None = Field(default=None, description="The end in base64, if it is not text.")
     open: bool = Field(default=False, description="All keys from `key` on.")
 
+    @model_validator(mode="after")
+    def _is_one(self) -> Self:
+        if self.key is None and self.key_base64 is None:
+            raise ValueError('give key or key_base64; all keys are {"key": "", "prefix": true}')
+        if self.prefix + self.open + bool(self.end or self.end_base64) > 1:
+            raise ValueError("prefix, open and end exclude each other")
+        return self
+
 
 class Me(Model):
     """The caller as this member identified it."""
@@ -66,7 +74,10 @@ class NewUser(Model):
 
     name: str = Field(min_length=1, examples=["alice"], description="Name of the user.")
     password: str | None = Field(
-        default=None, description="If it is missing, the user can only log in with a certificate.", examples=["secret"]
+        default=None,
+        min_length=1,
+        description="If it is missing, the user can only log in with a certificate.",
+        examples=["secret"],
     )
     roles: list[str] = Field(default=[], description="Roles of the new user.")
 
@@ -188,6 +199,8 @@ async def list_roles(store: Reader) -> list[RoleView]:
 
 @router.post("/roles", summary="Add a role", status_code=201, response_model_exclude_none=True)
 async def add_role(store: Writer, role: NewRole) -> RoleView:
+    for permission in role.permissions:
+        _interval(permission)  # a bad one must not leave half a role behind
     await store.call("Auth/RoleAdd", rpc.AuthRoleAddRequest(name=role.name), rpc.AuthRoleAddResponse)
     for permission in role.permissions:
         await grant_permission(store, role.name, permission)

@@ -1,6 +1,8 @@
 """/v1/alarms, compact and defragment: manage the space of the database."""
 
-from pydantic import Field
+from typing import Self
+
+from pydantic import Field, model_validator
 
 from quorate.api.http.rest.models import REVISION, Model
 from quorate.api.http.rest.routing import api_router
@@ -23,6 +25,11 @@ class Compaction(Model):
     revision: int | None = Field(
         default=None, ge=1, le=2**38, description="Oldest revision to keep. Default: the current one."
     )
+
+    @model_validator(mode="after")
+    def _is_meant(self) -> Self:
+        self.reject_null("revision")
+        return self
 
 
 class Compacted(Model):

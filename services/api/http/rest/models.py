@@ -39,6 +39,15 @@ class Model(BaseModel):
 
     model_config = ConfigDict(extra="forbid")
 
+    def reject_null(self, *names: str) -> None:
+        """Raise ValueError if one of these fields is null and none has a value.
+
+        For fields without which a request does more: null is what a program sends when its variable is not set.
+        """
+        given = [name for name in names if name in self.model_fields_set]
+        if given and all(getattr(self, name) is None for name in given):
+            raise ValueError(f"{given[0]} is null: give a value, or leave the field out")
+
 
 class Named(Model):
     """An object with a key: `key`, or `key_base64` if the key is not text."""

@@ -184,8 +184,11 @@ def _dependants(dependant: Dependant) -> list[Dependant]:
 
 
 def _check_parameters(request: Request, known: list[str]) -> None:
-    """Reject unknown parameters: without a misspelled `prefix`, a request would be for every key."""
-    for name in request.query_params:
+    """Reject parameters that would be ignored: without a misspelled `prefix`, a request would be for every key."""
+    given: dict[str, str] = {}
+    for name, value in request.query_params.multi_items():
+        if name in known and given.setdefault(name, value) != value:
+            raise Failed(Code.INVALID_ARGUMENT, f"{name}: has two values; give only one")
         if name not in known and not name.startswith("_"):  # _=TIME is how pages circumvent caches
             there_are = f"there are {', '.join(known)}" if known else "there is none"
             raise Failed(Code.INVALID_ARGUMENT, f"{name}: no parameter of this request; {there_are}")
@@ -233,6 +236,8 @@ async def _with_body(request: Request, is_json: bool) -> Request:
     except BodyTooLarge:
         detail = f"value is too large: a body may have {services.value_bytes_max} bytes (see --max-request-bytes)"
         raise Problem(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
+    if request.method == "DELETE" and body.strip() not in (b"", b"{}", b"null"):  # such as {"dry_run": true}
+        raise Failed(Code.INVALID_ARGUMENT, "DELETE has no body: give parameters in the query; nothing was deleted")
     if is_json and body:
         check_json(body, services)
     headers = request.scope["headers"]

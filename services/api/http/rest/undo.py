@@ -28,6 +28,7 @@ from quorate.wire.ranges import OPEN_END
 
 KEYS_MAX: Final = 10_000  # restored by one request
 MEBIBYTES_MAX: Final = 256  # of their old and new values
+SCOPE: Final = ("key", "key_base64", "prefix", "prefix_base64")
 
 router = api_router("Explore")
 
@@ -56,9 +57,9 @@ class Undo(Model):
     def _is_one(self) -> Self:
         if (self.revision is None) == (self.to is None):
             raise ValueError("give either revision or to")
-        if self.to is not None and all(
-            each is None for each in (self.key, self.key_base64, self.prefix, self.prefix_base64)
-        ):
+        self.reject_null(*SCOPE)
+        self.reject_null("previewed")
+        if self.to is not None and self.model_fields_set.isdisjoint(SCOPE):
             raise ValueError("with `to`, give a key or a prefix")
         return self
 
@@ -120,6 +121,8 @@ async def _changes(store: Store, wanted: Undo, since: int) -> tuple[Batch, int, 
     prefix = joined("prefix", wanted.prefix, wanted.prefix_base64)
     if key is not None and prefix is not None:
         raise Failed(Code.INVALID_ARGUMENT, "key and prefix exclude each other")
+    if key == b"":
+        raise Failed(errors.EMPTY_KEY.code, errors.EMPTY_KEY.text)
     question = explore.Differences(
         key=key or prefix or b"", prefix=key is None, since=since, until=wanted.revision or 0
     )
