@@ -21,7 +21,7 @@ from quorate.ctl.settings import Settings, credentials
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 
-NO_PORT = 'parse "http://a:99999": port out of range 0-65535'
+NO_PORT = "port of a URL must be at most 65535: http://a:99999"
 
 
 @pytest.fixture(autouse=True)

@@ -1,7 +1,6 @@
 """`member`: list, add, remove, update and promote."""
 
 from typing import Any, TypeVar
-from urllib.parse import urlsplit
 
 import click
 from google.protobuf.message import Message
@@ -15,6 +14,7 @@ from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
+from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
 
 Q = TypeVar("Q", bound=Message)
@@ -49,20 +49,10 @@ def _peer_urls(given: str) -> list[str]:
     """Parse the URLs of a comma list. Invalid URLs are rejected here, because they crash members of etcd 3.5."""
     if not given:
         raise bad_arguments("member peer urls not provided")
-    urls = [url.strip().removesuffix("/") for url in given.split(",")]
-    for url in urls:
-        try:
-            parts = urlsplit(url)
-            port = parts.port
-        except ValueError as error:
-            raise Failure(f"parse {go_text.quote(url.encode())}: {error}".lower()) from None
-        if parts.scheme not in ("http", "https", "unix", "unixs"):
-            raise Failure(f"URL scheme must be http, https, unix, or unixs: {url}")
-        if parts.scheme in ("http", "https") and port is None:
-            raise Failure(f'URL address does not have the form "host:port": {url}')
-        if parts.path and parts.scheme in ("http", "https"):
-            raise Failure(f"URL must not contain a path: {url}")
-    return [urlsplit(url).scheme + url[url.index(":") :] for url in urls]
+    try:
+        return read_urls(given, may_be_empty=False)
+    except ValueError as error:
+        raise Failure(str(error)) from None
 
 
 @command(
