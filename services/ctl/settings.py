@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 COMMAND_TIMEOUT_S: Final = 5.0
+LISTING_S: Final = 30.0
 PREFIX: Final = "ETCDCTL_"
 # Read elsewhere, or formerly common and now without effect: no warning.
 KNOWN: Final = frozenset({"ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"})
@@ -174,6 +175,18 @@ class Settings:
                 return await work(client)
 
         return complete(connected())
+
+    def listing(self, work: Callable[[AsyncClient], Awaitable[T]]) -> T:
+        """As `run`, for a read whose answer may be long. Reads are retried, so they always need a limit."""
+        import asyncio
+
+        async def limited(client: AsyncClient) -> T:
+            try:
+                return await asyncio.wait_for(work(client), self.command_timeout or LISTING_S)
+            except TimeoutError as late:
+                raise Failure("context deadline exceeded") from late
+
+        return self.run(limited, unlimited=True)
 
     def follow(self, work: Callable[[AsyncClient], Awaitable[T]]) -> T:
         """As `run`, for a command that follows a cluster: it waits as long as the cluster is absent."""

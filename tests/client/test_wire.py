@@ -10,11 +10,13 @@ from contextlib import contextmanager, suppress
 import h2.config
 import h2.connection
 import h2.events
+import h2.exceptions
 import h2.settings
 import pytest
 from hypothesis import given, strategies
 
 from quorate.client import AsyncClient, ChannelOptions, Client, EtcdError, LateError, OutcomeUnknownError, errors
+from quorate.client.attempts import FRESH_S
 from quorate.client.channel import TIMEOUT_UNITS, grpc_timeout
 from quorate.ctl import quoratectl
 from quorate.proto import rpc_pb2 as rpc
@@ -74,7 +76,7 @@ def scripted(*answers, settings=None, bytes_per_s=0, seen=None):
         connection = h2.connection.H2Connection(h2.config.H2Configuration(client_side=False))
         connection.initiate_connection()
         connection.update_settings(settings or {})
-        with link, suppress(OSError):
+        with link, suppress(OSError, h2.exceptions.StreamClosedError):  # the client has given up
             while data := link.recv(65_536):
                 for event in connection.receive_data(data):
                     if seen is not None:
@@ -103,6 +105,13 @@ def test_no_command_succeeds_without_the_servers_word(kind, capsys):
         for words in (["put", "k", "v"], ["get", "k"], ["del", "k"]):
             assert quoratectl.run(["--endpoints", endpoint, "--command-timeout=100ms", *words]) == 1
             assert capsys.readouterr().out == ""
+
+
+@pytest.mark.parametrize("line", ["user list", "role list", "lease list", "lease timetolive 1"])
+def test_a_listing_without_a_given_limit_gives_up_at_a_proxy_without_members(line, monkeypatch):
+    monkeypatch.setattr("quorate.ctl.settings.LISTING_S", 0.1)
+    with scripted(NO_SUCCESS["page 502"]) as endpoint:
+        assert quoratectl.run(["--endpoints", endpoint, *line.split()]) == 1
 
 
 @pytest.mark.parametrize("kind", ["page 502", "page 503", "page 504", "no trailers", "reset"])
@@ -156,9 +165,13 @@ def test_an_answer_on_a_slow_link_may_take_longer_than_a_ping():
 def test_writes_to_a_slow_server_do_not_send_a_ping_each():
     async def write(endpoint):
         async with AsyncClient(endpoint) as client:
+            await client.connection.connect(time.monotonic() + 20)
+            puts = []
             for _ in range(4):
-                with pytest.raises(OutcomeUnknownError):
-                    await client.put("k", "v", timeout_s=0.35)
+                puts.append(asyncio.create_task(client.put("k", "v", timeout_s=20)))
+                assert not (await asyncio.wait(puts, timeout=FRESH_S + 0.05))[0]
+            for put in puts:
+                put.cancel()
 
     seen = []
     with scripted(silent, seen=seen) as endpoint:

@@ -74,7 +74,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     if words:
         raise bad_arguments("role list command requires no arguments")
     printer = settings.printer()
-    answer = settings.run(lambda client: client.call(methods.ROLE_LIST, rpc.AuthRoleListRequest()), unlimited=True)
+    answer = settings.listing(lambda client: client.call(methods.ROLE_LIST, rpc.AuthRoleListRequest()))
     printer.names(answer.roles, answer)
 
 

@@ -105,7 +105,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     if words:
         raise bad_arguments("user list command requires no arguments")
     printer = settings.printer()
-    answer = settings.run(lambda client: client.call(methods.USER_LIST, rpc.AuthUserListRequest()), unlimited=True)
+    answer = settings.listing(lambda client: client.call(methods.USER_LIST, rpc.AuthUserListRequest()))
     printer.names(answer.users, answer)
 
 

@@ -80,7 +80,7 @@ def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
         raise bad_arguments("lease timetolive command needs lease ID as argument")
     identity = lease_id(words[0])
     printer = settings.printer()
-    answer = settings.run(lambda client: client.time_to_live(identity, keys), unlimited=True)
+    answer = settings.listing(lambda client: client.time_to_live(identity, keys))
     printer.time_to_live(answer, keys)
 
 
@@ -88,9 +88,7 @@ def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all leases."""
     printer = settings.printer()
-    printer.leases(
-        settings.run(lambda client: client.call(methods.LEASE_LEASES, rpc.LeaseLeasesRequest()), unlimited=True)
-    )
+    printer.leases(settings.listing(lambda client: client.call(methods.LEASE_LEASES, rpc.LeaseLeasesRequest())))
 
 
 @command("<lease id>", Switch("--once", help="Resets the keep-alive time to its original value and exits immediately"))
