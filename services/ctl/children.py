@@ -63,18 +63,18 @@ async def run(program: Sequence[str], variables: Mapping[str, str], mark: str = 
 
     Cancellation ends the program and its descendants. `mark` names a variable whose value only they have.
     """
-    process = await asyncio.create_subprocess_exec(*program, env={**os.environ, **variables})
+    # Started without an await: a cancellation in the middle of asyncio's start would kill only the program itself.
+    process = subprocess.Popen(program, env={**os.environ, **variables})  # noqa: ASYNC220
     try:
-        return await process.wait()
+        return await asyncio.to_thread(process.wait)
     except asyncio.CancelledError:
         _end(process.pid, os.fsencode(f"{mark}={variables[mark]}") if mark else b"")
-        await process.wait()
         raise
 
 
 def _end(pid: int, marked: bytes) -> None:
     """Blocks, so that no second cancellation interrupts it, and a lock is not released before."""
-    family = _family({pid}, marked)
+    family = _family([pid], marked)
     _signal(family, signal.SIGTERM)
     kills_at = time.monotonic() + GRACE_S
     while (family := _family(family, marked)) and time.monotonic() < kills_at:
@@ -82,18 +82,22 @@ def _end(pid: int, marked: bytes) -> None:
     _signal(family, signal.SIGKILL)
 
 
-def _signal(pids: set[int], number: int) -> None:
-    for pid in sorted(pids):  # parents mostly first, so that a script does not go on to its next line
+def _signal(pids: list[int], number: int) -> None:
+    for pid in pids:
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, number)
 
 
-def _family(known: set[int], marked: bytes) -> set[int]:
-    """The known processes that still run, those with the mark, and all their descendants."""
+def _family(known: list[int], marked: bytes) -> list[int]:
+    """The known processes that still run, those with the mark, and all their descendants.
+
+    Parents come first, so that a script is signalled before it can go on to its next line.
+    """
     parents = _parents()
-    family = {pid for pid in parents if pid in known or (marked and marked in _environment(pid))}
-    while more := {pid for pid, parent in parents.items() if parent in family} - family:
-        family |= more
+    found = {pid for pid in parents if pid in known or (marked and marked in _environment(pid))}
+    family = [pid for pid in found if parents[pid] not in found]
+    for member in family:
+        family += [pid for pid, parent in parents.items() if parent == member and pid not in family]
     return family
 
 

@@ -176,7 +176,8 @@ def test_a_lock_whose_lease_was_lost_ends_its_block_with_an_error(three: Cluster
 
 def test_a_command_ends_when_its_lock_is_lost(product: servers.Product, tmp_path: Path) -> None:
     begun, ended = tmp_path / "begun", tmp_path / "ended"
-    work = f"trap 'touch {ended}; exit' TERM; touch {begun}; while :; do sleep 0.1; done"
+    # The shell would report that its `sleep` was ended too.
+    work = f"exec 2>/dev/null; trap 'touch {ended}; exit' TERM; touch {begun}; while :; do sleep 0.1; done"
     with product_cluster(product) as cluster:
         words = ["--endpoints", cluster.endpoints[0], "lock", "work", "--ttl", "2", "--", "sh", "-c", work]
         with subprocess.Popen([sys.executable, "-m", "quorate.ctl.quoratectl", *words], stderr=subprocess.PIPE) as lock:
