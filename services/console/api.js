@@ -7,6 +7,7 @@ let token = sessionStorage.getItem(STORED);
 
 tabs.onmessage = ({ data }) => {
   if (data.asks && token) tabs.postMessage({ token });
+  if (data.leaves) leave();
   if (data.token !== undefined) keep(data.token);
 };
 
@@ -40,9 +41,13 @@ export async function signIn(name, password) {
   tabs.postMessage({ token });
 }
 
-export function signOut() {
+const leave = () => location.replace("#/keys"); // an address may contain the name of a key
+
+// After an expiry, the tabs keep their addresses for the next sign-in.
+export function signOut(isExpired = false) {
+  if (!isExpired) leave();
   keep(null);
-  tabs.postMessage({ token: null });
+  tabs.postMessage({ token: null, leaves: !isExpired });
 }
 
 export class Problem extends Error {
@@ -63,7 +68,7 @@ async function checked(answer, sentToken) {
   } catch {
     facts = { detail: `HTTP ${answer.status} ${answer.statusText}` }; // the page of a proxy
   }
-  if (answer.status === 401 && sentToken && sentToken === token) signOut();
+  if (answer.status === 401 && sentToken && sentToken === token) signOut(true);
   throw new Problem(facts, answer.status);
 }
 
@@ -120,6 +125,6 @@ export function curl(method, path, body, accept) {
   if (accept) parts.push("-NH", quoted(`Accept: ${accept}`));
   if (token) parts.push('-H "Authorization: $TOKEN"');
   if (body !== undefined) parts.push("-d", quoted(JSON.stringify(body).replace(/[^ -~]/g, escaped)));
-  parts.push(quoted(BASE + path.replace(/\?.*/, (query) => query.replaceAll("%2F", "/"))));
+  parts.push(quoted(BASE + path.replace(/prefix=.*/, (query) => (query.includes("..") ? query : query.replaceAll("%2F", "/")))));
   return parts.join(" ");
 }

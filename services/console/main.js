@@ -95,10 +95,7 @@ function App() {
         }}>${COLOURS.map((each) => html`<option value=${each}>${t(`colours.${each}`)}</option>`)}</select>
         <button type="button" class="quiet" aria-label=${t("help")} onClick=${() => setHelps(true)}>?</button>
         <span class="who">${me.name && html`<b><${Text} of=${me.name} /></b>`}${me.member && html`<span class="faint">${t("onMember", { member: html`<${Text} of=${me.member} />` })}</span>`}</span>
-        ${isSignedIn() && html`<button type="button" class="quiet" onClick=${() => {
-          signOut();
-          location.replace("#/keys"); // the address may contain the name of a key
-        }}>${t("signOut")}</button>`}
+        ${isSignedIn() && html`<button type="button" class="quiet" onClick=${() => signOut()}>${t("signOut")}</button>`}
       </div>
     </header>
     <nav class="screens" aria-label=${t("screens")}>

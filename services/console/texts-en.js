@@ -60,7 +60,7 @@ export const en = {
   restorePartial: "Keys that you may not read stay as they are.", restoreTitle: "{key} as of revision {revision}", revision: "Revision",
   revisionN: "revision {n}", revoke: "Revoke", revokeHint: "The role {role} loses this permission:", role: "Role", roleDelete: "Delete this role?",
   roles: "Roles", save: "Save", screens: "Screens", search: "Search", searched: "Looked at {n} of {total} keys…", searchHint: "Search keys…  ( / )",
-  searchIn: "Search in", seconds: "{n} s", seeChange: "See the change", seeHistory: "See its history", share: "Share", showDeleted: "Show deleted",
+  searchIn: "Search in", seconds: "{n} s", seeChange: "See the change", seeCluster: "See the state of the cluster", seeHistory: "See its history", share: "Share", showDeleted: "Show deleted",
   shownAs: "Shown as", signIn: "Sign in", signOut: "Sign out", since: "Running for", size: "Size", skip: "To the content", slowest: "slowest",
   space: "Space", spaceUsed: "{used} of {quota} are used.", summing: "Summing up…",
   sumPart: "The store is large: these sums cover a part. Open a folder for its own.", sumUp: "Sum up by folder",

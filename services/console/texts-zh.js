@@ -35,7 +35,7 @@ export const zh = {
   restoreAsOf: "恢复到…", restoreDeleted: "恢复到删除之前", restoreHint: "执行前会显示全部差异。", restoreN: "恢复 {n} 个键", restorePartial: "您无权读取的键保持不变。",
   restoreTitle: "{key} 恢复到修订 {revision}", revision: "修订", revisionN: "修订 {n}", revoke: "撤销权限", revokeHint: "角色 {role} 将失去此权限：", role: "角色",
   roleDelete: "删除此角色？", roles: "角色", save: "保存", screens: "页面", search: "搜索", searched: "已查看 {n} / {total} 个键…", searchHint: "搜索键…（ / ）",
-  searchIn: "搜索范围", seconds: "{n} 秒", seeChange: "查看差异", seeHistory: "查看历史", share: "占比", showDeleted: "显示已删除", shownAs: "显示方式", signIn: "登录",
+  searchIn: "搜索范围", seconds: "{n} 秒", seeChange: "查看差异", seeCluster: "查看集群状态", seeHistory: "查看历史", share: "占比", showDeleted: "显示已删除", shownAs: "显示方式", signIn: "登录",
   signOut: "退出", since: "已运行", size: "大小", skip: "跳到内容", slowest: "最慢", space: "空间", spaceUsed: "已使用 {used}，上限 {quota}。", summing: "统计中…",
   sumPart: "数据较多：此统计只覆盖一部分，可打开文件夹单独统计。", sumUp: "按文件夹统计", sumUpHint: "数据较多，需要几秒钟。", theirs: "对方的修改", theseGo: "将删除 {n} 个键：", thisOne: "（本成员）",
   timeLeft: "剩余时间", tipDeleted: "“显示已删除”会以灰色列出丢失的键，随时可以恢复。", tipHistory: "每个键都有历史：可比较版本并恢复旧版本。", tipSearch: "按 / 并输入名称的一部分。",

@@ -3,7 +3,7 @@
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { language, t } from "./texts.js";
 import { foldersOf } from "./names.js";
-import { address } from "./route.js";
+import { address, route } from "./route.js";
 import { Name, html } from "./visible.js";
 
 export { html };
@@ -75,7 +75,8 @@ export function useInterval(act, seconds) {
 }
 
 export const Notice = ({ problem, level = "bad", children }) =>
-  html`<p class="notice ${level}" role=${level === "bad" ? "alert" : "status"}>${problem ? problemText(problem) : children}</p>`;
+  html`<p class="notice ${level}" role=${level === "bad" ? "alert" : "status"}>${problem ? problemText(problem) : children}${problem?.status === 503 &&
+    route().screen !== "cluster" && html` <a href="#/cluster">${t("seeCluster")}</a>`}</p>`;
 
 export const KeyLink = ({ of }) => html`<a class="path" href=${address("key", of)}><${Name} of=${of} /></a>`;
 

@@ -57,7 +57,18 @@ def test_a_member_in_trouble_is_named(facts: dict[str, object], kind: str) -> No
 
 @pytest.mark.parametrize(
     ("voters", "expected"),
-    [("+", 0), ("++", 0), ("+++", 1), ("++-", 0), ("+--", -1), ("++++", 1), ("+++++", 2), ("++++-", 1), ("++?", None)],
+    [
+        ("+", 0),
+        ("++", 0),
+        ("+++", 1),
+        ("++-", 0),
+        ("+--", -1),
+        ("++++", 1),
+        ("+++++", 2),
+        ("++++-", 1),
+        ("++?", None),
+        ("", None),
+    ],
 )
 def test_the_reserve_counts_reached_voters_only(voters: str, expected: int | None) -> None:
     members = [member("n", connected={"+": True, "-": False, "?": None}[sign]) for sign in voters]

@@ -98,7 +98,7 @@ def test_nothing_outlives_a_sign_out_in_any_tab(browser: Browser, cluster: Clust
     visitor = stranger(browser, address(cluster))
     page = visitor.open("#/keys/key/bank%2Faccount")
     sign_in(page, "root")
-    other = visitor.open()
+    other = visitor.open("#/keys/folder/bank%2F")
     for tab in (page, other):
         expect(tab.get_by_role("tree")).to_contain_text("bank/")
     page.get_by_role("button", name="Sign out").click()

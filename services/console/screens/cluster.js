@@ -30,9 +30,10 @@ export function Cluster({ me, children }) {
   const isKnown = me.enabled !== undefined;
   const status = usePolled((signal) => get("/status", signal), 5);
   const members = usePolled((signal) => get("/members", signal), 5);
-  const processes = usePolled(async (signal) => isKnown && get("/processes", signal), 5);
+  // After the other requests, whose work would count as load.
+  const processes = useLoaded(async (signal) => isKnown && (members.data || members.problem) && get("/processes", signal), [members.data, members.problem]);
   const [dialog, setDialog] = useState();
-  const reload = () => [status, members, processes].forEach((each) => each.reload());
+  const reload = () => [status, members].forEach((each) => each.reload());
   const hasLeader = Boolean(status.data?.leader) && !status.problem;
   const mayManage = me.mayManage && hasLeader;
   const close = () => setDialog();

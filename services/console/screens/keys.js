@@ -71,7 +71,7 @@ export function Keys({ route, me }) {
       <${Rows} rows=${rows} role="tree" label=${t("keys")} chosen=${chosen} choose=${open} onKeyDown=${onKeyDown}
         rowProps=${(row) => ({ "aria-level": row.depth + 1, ...(row.folder ? { "aria-expanded": row.isOpen ? "true" : "false" } : {}) })}
         render=${(row) => (row.more === undefined ? html`<${Entry} row=${row} />` : html`<${More} row=${row} load=${() => guarded(tree.load(row.more, true))} />`)} />
-      <p class="foot faint">${t("keyCount", { n: tree.total, revision: tree.revision })}</p>
+      <p class="foot faint">${tree.revision ? t("keyCount", { n: tree.total, revision: tree.revision }) : "–"}</p>
     </section>
     <section class="detail" aria-label=${t("details")}>
       ${isFolder

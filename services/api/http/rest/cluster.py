@@ -205,9 +205,10 @@ async def _state(store: Store) -> tuple[rpc.StatusResponse, Sequence[rpc.Member]
     node = store.services.node
     asking = store.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
     status = await (asking if has_leader(store) else _if_available(asking))
+    listed = await _if_available(node.members()) or []  # none while consensus hangs
     if status is not None:
-        return status, await node.members()
-    return await node.status(), [rpc.Member(ID=each.ID, isLearner=each.isLearner) for each in await node.members()]
+        return status, listed
+    return await node.status(), [rpc.Member(ID=each.ID, isLearner=each.isLearner) for each in listed]
 
 
 async def _if_available(asking: Awaitable[A]) -> A | None:

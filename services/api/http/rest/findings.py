@@ -91,7 +91,9 @@ def judge(
         )
         found.append(Finding(level="warning", type="v2-open", text=text))
     if not any(each.level in ("bad", "warning") for each in found):
-        if any(each.connected is None for each in members):  # consensus did not report its figures in time
+        if not members or any(
+            each.connected is None for each in members
+        ):  # consensus did not report its figures in time
             text = "no fault is known, but the connections between the members could not be checked just now"
             found.insert(0, Finding(level="note", type="unchecked", text=text))
         else:
@@ -111,7 +113,7 @@ def may_lose(members: Sequence[Member]) -> int | None:
     None while a connection is unknown.
     """
     voters = [member for member in members if not member.learner]
-    if any(member.connected is None for member in voters):
+    if not voters or any(member.connected is None for member in voters):
         return None
     return sum(bool(member.connected) for member in voters) - (len(voters) // 2 + 1)
 
