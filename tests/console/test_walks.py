@@ -199,6 +199,8 @@ def test_the_member_has_the_samples_from_before_the_page_was_opened(visitor: Vis
 
 
 def test_the_cluster_page_explains_its_findings(visitor: Visitor) -> None:
+    for kind in (b"events", b"pods"):
+        put(visitor.base, b"/registry/%s/web" % kind, "x")
     page = visitor.open("#/cluster")
     expect(page.get_by_role("table").first).to_contain_text("infra2")
     expect(page.get_by_text("users are not checked")).to_be_visible(visible=not visitor.token)
@@ -211,6 +213,9 @@ def test_the_cluster_page_explains_its_findings(visitor: Visitor) -> None:
         page.get_by_role("button", name="Sum up by folder").click()
     page.get_by_role("button", name="services/").click()
     expect(page.get_by_role("button", name="web-39/")).to_be_visible()
+    page.get_by_role("button", name="All keys").click()
+    page.get_by_role("button", name="/", exact=True).click()  # its only folder opens with it
+    expect(page.get_by_role("button", name="pods/")).to_be_visible()
 
 
 def test_leases_show_their_keys(visitor: Visitor) -> None:

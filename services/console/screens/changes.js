@@ -13,7 +13,7 @@ import { Restore } from "./restore.js";
 const KEPT = 5000;
 const KEPT_OF_KEY = 200; // so that a busy key displaces no others
 const BUSY = 4; // changes from which a key is folded
-const PAST = 1000; // revisions shown at first
+const PAST = 500; // revisions shown at first
 const AGAIN_MS = 2000;
 
 // The changes to keep, the newest first. Each has the number of changes of its key so far.
