@@ -16,6 +16,8 @@ from harness.cluster import quorate_cluster, service_pid
 from quorate.api.http.rest.names import Cursor
 
 OPEN = {("POST", "/v1/session"), ("GET", "/v1/me")}
+LARGE = {("PUT", "/v1/keys/{key}"), ("PATCH", "/v1/keys/{key}"), ("POST", "/v1/txn"), ("POST", "/v1/undo")}
+LARGE |= {("POST", f"/v1/roles{rest}") for rest in ("", "/{name}/permissions", "/{name}/permissions/revoke")}
 PATH_VALUES = {"key": "walk", "lease": "1", "member": "1", "part": "watch", "name": "nobody", "role": "none"}
 QUERY_VALUES = {"prefix": "walk", "q": "a", "since": "1", "wait": "0", "seconds": "0.01"}
 BODIES = {
@@ -131,21 +133,35 @@ def test_every_write_rejects_a_large_body_before_the_login(member):
         for content in (large, iter([large])) if method != "GET" else ():
             answer = member.guest.request(method, target(path, operation), content=content)
             assert kind(answer) == (413, "value-too-large"), (method, path)
-            assert "2097152 bytes" in answer.text
+            assert f"{2097152 if (method, path) in LARGE else 65536} bytes" in answer.text
+
+
+@pytest.mark.parametrize("headers", [{}, {"Authorization": "nonsense.1"}])
+def test_no_large_body_is_parsed_before_the_login(member, headers):
+    broken = b'"' + b"\\n" * 40_000
+    for method, path, operation in member.routes:
+        if method != "GET":
+            url = target(path, operation)
+            status = member.guest.request(method, url, content=broken, headers=headers).status_code
+            assert status == (401 if (method, path) in LARGE else 413), (method, path)
+            if method != "PUT" and (method, path) in LARGE:
+                assert "no JSON" in member.alice.request(method, url, content=broken).text, (method, path)
 
 
 @pytest.mark.parametrize(
     ("body", "status"),
     [
         (b"[" * 5000 + b"]" * 5000, 413),
-        (b'{"then": [' + b"{}," * 100_000 + b"{}]}", 413),
+        (b'{"then": [' + b"{}," * 10_000 + b"{}]}", 413),
         (b'{"name": NaN}', 400),
         (b'{"name": "a", "name": "b"}', 400),
         (b'{"name": "\\ud800", "password": "a"}', 400),
+        (b'[[{"\\udc00": 1}]]', 400),
+        (b'[["\\ud800\\u0041"]]', 400),
         (b'{"name": "\xff"}', 400),
         ('{"name": "a"}'.encode("utf-16"), 400),
     ],
-    ids=["deep", "wide", "nan", "twice", "surrogate", "bytes", "utf-16"],
+    ids=["deep", "wide", "nan", "twice", "surrogate", "in-a-name", "in-a-list", "bytes", "utf-16"],
 )
 def test_every_json_body_is_checked(member, body, status):
     for method, path, operation in member.routes:

@@ -11,8 +11,6 @@ from typing import Any, Final, NamedTuple
 
 DEPTH_MAX: Final = 100  # as in the JSON gateway
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
-_PAIR: Final = re.compile(rb"\\u[dD][89abAB]..\\u[dD][c-fC-F]..")
-_SURROGATE: Final = re.compile(rb"\\u[dD][89a-fA-F]")
 _NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 
 Pause = Callable[[], Awaitable[None]]
@@ -29,6 +27,18 @@ def _reject_constant(name: str) -> None:
 def _check_object(members: list[tuple[str, Any]]) -> None:
     if len({name for name, _ in members}) < len(members):
         raise ValueError("an object has the same name twice")
+    _check_strings(members)
+
+
+def _check_strings(value: Any) -> None:
+    if isinstance(value, list | tuple):
+        for item in value:
+            _check_strings(item)
+    elif isinstance(value, str):
+        try:
+            value.encode()
+        except UnicodeEncodeError:
+            raise ValueError("a string has half of a surrogate pair, which is not text") from None
 
 
 # Numbers are only measured: converting a long one takes quadratic time, or is refused.
@@ -40,17 +50,20 @@ _CHECKER: Final = json.JSONDecoder(
 
 def check(body: bytes, items_max: int) -> None:
     """Raise ValueError unless the body is unambiguous JSON in UTF-8. The limits are checked before it is parsed."""
-    unescaped = body.replace(b"\\\\", b"_")
-    pieces = unescaped.replace(b'\\"', b"").split(b'"', 4 * items_max)
+    levels = body.count(b"[") + body.count(b"{")  # at most: strings may have some of them
+    if levels > DEPTH_MAX or levels + body.count(b",") > items_max:
+        _check_structure(body, items_max)
+    _check_strings(_CHECKER.decode(body.decode("utf-8-sig")))
+
+
+def _check_structure(body: bytes, items_max: int) -> None:
+    pieces = body.replace(b"\\\\", b"__").replace(b'\\"', b"__").split(b'"', 4 * items_max)
     structure = b"".join(pieces[::2])  # without the strings
     brackets = structure.translate(None, _NOT_BRACKETS)
     if len(pieces) > 4 * items_max or structure.count(b",") + len(brackets) // 2 > items_max:
         raise TooComplex(f"more than {items_max} items")
     if max(accumulate(1 if bracket in b"[{" else -1 for bracket in brackets), default=0) > DEPTH_MAX:
         raise TooComplex(f"more than {DEPTH_MAX} levels")
-    _CHECKER.decode(body.decode("utf-8-sig"))
-    if _SURROGATE.search(_PAIR.sub(b"", unescaped)):
-        raise ValueError("a string has half of a surrogate pair, which is not text")
 
 
 class _Member(NamedTuple):

@@ -8,7 +8,7 @@ from pydantic import Field, model_validator
 from quorate.api.http.rest.cluster import has_leader
 from quorate.api.http.rest.models import Model, Named
 from quorate.api.http.rest.names import joined, split
-from quorate.api.http.rest.routing import api_router
+from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import auth_pb2 as auth
 from quorate.proto import explore_pb2 as explore
@@ -197,7 +197,7 @@ async def list_roles(store: Reader) -> list[RoleView]:
     return [await _role(store, name) for name in found.roles]
 
 
-@router.post("/roles", summary="Add a role", status_code=201, response_model_exclude_none=True)
+@router.post("/roles", summary="Add a role", dependencies=LARGE_BODY, status_code=201, response_model_exclude_none=True)
 async def add_role(store: Writer, role: NewRole) -> RoleView:
     for permission in role.permissions:
         _interval(permission)  # a bad one must not leave half a role behind
@@ -212,7 +212,9 @@ async def read_role(store: Reader, name: Role) -> RoleView:
     return await _role(store, name)
 
 
-@router.post("/roles/{name}/permissions", summary="Grant a permission to a role", status_code=204)
+@router.post(
+    "/roles/{name}/permissions", summary="Grant a permission to a role", dependencies=LARGE_BODY, status_code=204
+)
 async def grant_permission(store: Writer, name: Role, wanted: Permission) -> None:
     key, end = _interval(wanted)
     permission = auth.Permission(permType=_ACCESS[wanted.access], key=key, range_end=end)
@@ -220,7 +222,12 @@ async def grant_permission(store: Writer, name: Role, wanted: Permission) -> Non
     await store.call("Auth/RoleGrantPermission", request, rpc.AuthRoleGrantPermissionResponse)
 
 
-@router.post("/roles/{name}/permissions/revoke", summary="Revoke a permission from a role", status_code=204)
+@router.post(
+    "/roles/{name}/permissions/revoke",
+    summary="Revoke a permission from a role",
+    dependencies=LARGE_BODY,
+    status_code=204,
+)
 async def revoke_permission(store: Writer, name: Role, wanted: Keys) -> None:
     key, end = _interval(wanted)
     request = rpc.AuthRoleRevokePermissionRequest(role=name, key=key, range_end=end)

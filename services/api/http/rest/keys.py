@@ -28,7 +28,7 @@ from quorate.api.http.rest.names import (
     text_of,
 )
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.routing import Conditional, api_router, check_json, precondition_failed
+from quorate.api.http.rest.routing import LARGE_BODY, Conditional, api_router, check_json, precondition_failed
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -113,6 +113,7 @@ RAW_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Pol
 @router.put(
     "/keys/{key:path}",
     summary="Store a value",
+    dependencies=LARGE_BODY,
     responses={**_CONFLICT, 200: {"model": Stored}, 201: {"model": Stored, "description": "The key is new."}},
     openapi_extra=models.VALUE_BODY,
 )
@@ -147,6 +148,7 @@ async def store_key(
 @router.patch(
     "/keys/{key:path}",
     summary="Change a part of a JSON value",
+    dependencies=LARGE_BODY,
     responses={**_ABSENT, **_CONFLICT, 200: {"model": Stored}},
     openapi_extra={
         "requestBody": {
@@ -158,7 +160,7 @@ async def store_key(
 async def patch_key(request: Request, store: Writer, key: KeyOfPath, conditions: Conditional) -> Response:
     """The change is atomic, and all other bytes of the value stay as they are."""
     patch = await request.body()
-    check_json(patch, store.services)
+    await check_json(patch, store)
     began = time.monotonic()
     while (tried_s := time.monotonic() - began) < PATCH_S:
         if tried_s > PATCH_S / 1000:

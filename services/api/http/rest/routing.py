@@ -26,9 +26,9 @@ from quorate.api.http.conditions import ANY, WEAK, Conditions
 from quorate.api.http.gateway_answers import FAILURE
 from quorate.api.http.origins import GUARDED
 from quorate.api.http.rest import models
-from quorate.api.http.rest.budget import SMALL_BYTES, Budget, Memory
+from quorate.api.http.rest.budget import PAUSE_S, SMALL_BYTES, Budget, Memory
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.store import Services
+from quorate.api.http.rest.store import Services, Store
 from quorate.wire.errors import Code
 
 FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
@@ -100,6 +100,13 @@ async def _conditions(
 Conditional = Annotated[Conditions, Depends(_conditions)]  # for a write that checks them itself, atomically
 
 
+async def _large_body() -> None:
+    """Marks a route."""
+
+
+LARGE_BODY: Final = (Depends(_large_body),)  # `dependencies` of a route whose body has keys or values
+
+
 def precondition_failed(conditions: Conditions, tag: str | None, exists: bool = True) -> Problem:
     """The error for conditions that are false for a resource with this tag."""
     if not exists:
@@ -134,6 +141,7 @@ class TypedRoute(APIRoute):
         dependants = _dependants(self.dependant)
         known = [field.alias for each in dependants for field in each.query_params]
         is_conditional = any(each.call is _conditions for each in dependants)
+        is_large = any(each.call is _large_body for each in dependants)
 
         async def handle(request: Request) -> Response:
             _check_parameters(request, known)
@@ -144,7 +152,7 @@ class TypedRoute(APIRoute):
             if not is_conditional:
                 _check_untagged(conditions, request.method)
             try:
-                return await answer(await _with_body(request, is_json=self.body_field is not None))
+                return await answer(await _with_body(request, self.body_field is not None, is_large))
             except HTTPException as error:  # FastAPI cannot convert the body, such as a number with thousands of digits
                 detail = f"the JSON cannot be read: {error.__cause__ or error.detail}"
                 raise Problem(400, "bad-parameter", detail, Code.INVALID_ARGUMENT) from None
@@ -218,7 +226,7 @@ def _check_untagged(conditions: Conditions, method: str) -> None:
         raise Problem(412, "precondition-failed", detail)
 
 
-async def _with_body(request: Request, is_json: bool) -> Request:
+async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request:
     """Read and check the body. Returns a request from which the route reads it again.
 
     The body of `curl -d '{…}'` is JSON. Browsers must send the right type, so that they ask for permission first.
@@ -231,15 +239,17 @@ async def _with_body(request: Request, is_json: bool) -> Request:
         budget.charge(len(message.get("body", b"")))
         return message
 
+    bytes_max = services.value_bytes_max if is_large else SMALL_BYTES
     try:
-        body = await read_body(receive, services.value_bytes_max)
+        body = await read_body(receive, bytes_max)
     except BodyTooLarge:
-        detail = f"value is too large: a body may have {services.value_bytes_max} bytes (see --max-request-bytes)"
+        scope = "(see --max-request-bytes)" if is_large else "in this request"
+        detail = f"value is too large: a body may have {bytes_max} bytes {scope}"
         raise Problem(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
     if request.method == "DELETE" and body.strip() not in (b"", b"{}", b"null"):  # such as {"dry_run": true}
         raise Failed(Code.INVALID_ARGUMENT, "DELETE has no body: give parameters in the query; nothing was deleted")
     if is_json and body:
-        check_json(body, services)
+        await check_json(body, Store(services, request))
     headers = request.scope["headers"]
     if (b"content-type", FORM) in headers and "origin" not in request.headers:
         headers = [(b"content-type", b"application/json"), *(each for each in headers if each[0] != b"content-type")]
@@ -250,14 +260,19 @@ async def _with_body(request: Request, is_json: bool) -> Request:
     return Request({**request.scope, "headers": headers}, replay)
 
 
-def check_json(body: bytes, services: Services) -> None:
-    """Raise Problem unless the body is JSON within the limits."""
+async def check_json(body: bytes, store: Store) -> None:
+    """Raise Failed unless the body is JSON within the limits. A large one is parsed only after a login."""
+    is_large = len(body) > SMALL_BYTES
+    if is_large:
+        await store.check_login()
     try:
-        json_text.check(body, max(ITEMS_MIN, ITEMS_PER_OPERATION * services.txn_ops_max))
+        json_text.check(body, max(ITEMS_MIN, ITEMS_PER_OPERATION * store.services.txn_ops_max))
     except json_text.TooComplex as error:
         raise Problem(413, "too-complex", f"the JSON has {error}", Code.RESOURCE_EXHAUSTED) from None
     except ValueError as error:
         raise Problem(400, "bad-parameter", f"the body is no JSON: {error}", Code.INVALID_ARGUMENT) from None
+    if is_large:
+        await asyncio.sleep(PAUSE_S)  # the route parses it again
 
 
 def api_router(tag: str, prefix: str = "") -> APIRouter:

@@ -92,6 +92,18 @@ class Store:
             detail = "this member lets browsers read only (--console); use quoratectl or curl to write"
             raise Problem(403, "read-only", detail, Code.PERMISSION_DENIED)
 
+    async def check_login(self) -> None:
+        """Raise Failed for a caller who is not signed in, before expensive work. Each call is still checked itself."""
+        question = explore.Question(rights=explore.Rights())
+        try:
+            grants = (await self.services.explorer.ask(question, self.metadata, self.deadline_s)).grants
+        except Failed as failed:
+            if failed.message == errors.UNKNOWN_METHOD.text:  # an older storage process
+                return
+            raise
+        if grants.enabled and not grants.user:
+            raise Failed(errors.USER_EMPTY.code, errors.USER_EMPTY.text)
+
     async def call(self, method: str, request: Message, answer: type[A]) -> A:
         """One unary call, such as `KV/Put`. The budget never rejects the answer to a write, which is made by then."""
         body = request.SerializeToString()

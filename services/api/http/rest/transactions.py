@@ -14,7 +14,7 @@ from quorate.api.http.rest.budget import MIB, PAGE_BYTES
 from quorate.api.http.rest.models import REVISION, Model, Pair
 from quorate.api.http.rest.names import joined, lease_id
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.routing import api_router
+from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import Store, Writer
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -157,7 +157,9 @@ class Outcome(Model):
     results: list[Result] = Field(description="One result for each operation.")
 
 
-@router.post("/txn", summary="Compare and change several keys at once", response_model_exclude_none=True)
+@router.post(
+    "/txn", summary="Compare and change several keys at once", dependencies=LARGE_BODY, response_model_exclude_none=True
+)
 async def transact(store: Writer, wanted: Transaction) -> Outcome:
     if max(len(wanted.conditions), len(wanted.then), len(wanted.otherwise)) > store.services.txn_ops_max:
         raise Failed(errors.TOO_MANY_OPS.code, errors.TOO_MANY_OPS.text)

@@ -17,7 +17,7 @@ from quorate.api.http.rest.models import PARTIAL, Difference, Model, Named, Prob
 from quorate.api.http.rest.names import joined, split, text_of
 from quorate.api.http.rest.problems import Problem as Refusal
 from quorate.api.http.rest.problems import kind_of
-from quorate.api.http.rest.routing import api_router
+from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, Store
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
@@ -86,6 +86,7 @@ class Undone(Model):
 @router.post(
     "/undo",
     summary="Undo a change, or restore a key or folder",
+    dependencies=LARGE_BODY,
     response_model_exclude_none=True,
     responses={409: {"model": Problem, "description": "Keys were changed since; `changed` names them."}},
 )
