@@ -246,7 +246,7 @@ async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request
         scope = "(see --max-request-bytes)" if is_large else "in this request"
         detail = f"value is too large: a body may have {bytes_max} bytes {scope}"
         raise Problem(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
-    if request.method == "DELETE" and body.strip() not in (b"", b"{}", b"null"):  # such as {"dry_run": true}
+    if request.method == "DELETE" and (b":" in body or b"=" in body):  # such as {"dry_run": true} or expect=3
         raise Failed(Code.INVALID_ARGUMENT, "DELETE has no body: give parameters in the query; nothing was deleted")
     if is_json and body:
         await check_json(body, Store(services, request))
