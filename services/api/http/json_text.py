@@ -50,13 +50,6 @@ _CHECKER: Final = json.JSONDecoder(
 
 def check(body: bytes, items_max: int) -> None:
     """Raise ValueError unless the body is unambiguous JSON in UTF-8. The limits are checked before it is parsed."""
-    levels = body.count(b"[") + body.count(b"{")  # at most: strings may have some of them
-    if levels > DEPTH_MAX or levels + body.count(b",") > items_max:
-        _check_structure(body, items_max)
-    _check_strings(_CHECKER.decode(body.decode("utf-8-sig")))
-
-
-def _check_structure(body: bytes, items_max: int) -> None:
     pieces = body.replace(b"\\\\", b"__").replace(b'\\"', b"__").split(b'"', 4 * items_max)
     structure = b"".join(pieces[::2])  # without the strings
     brackets = structure.translate(None, _NOT_BRACKETS)
@@ -64,6 +57,7 @@ def _check_structure(body: bytes, items_max: int) -> None:
         raise TooComplex(f"more than {items_max} items")
     if max(accumulate(1 if bracket in b"[{" else -1 for bracket in brackets), default=0) > DEPTH_MAX:
         raise TooComplex(f"more than {DEPTH_MAX} levels")
+    _check_strings(_CHECKER.decode(body.decode("utf-8-sig")))
 
 
 class _Member(NamedTuple):
