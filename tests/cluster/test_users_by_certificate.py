@@ -4,16 +4,22 @@ import http.client
 import json
 import ssl
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
+from itertools import product
 from pathlib import Path
 
 import grpc
 import httpx
 import pytest
 from google.protobuf.message import Message
+from websockets.exceptions import InvalidStatus
+from websockets.sync.client import connect
 
 from harness.authority import Authority
 from harness.cluster import quorate_cluster, wait_until
+from harness.proxies import proxy
 from harness.rpc import refusal
 from harness.servers import Node
 from quorate.node.tls.certificates import Purpose, Subject
@@ -46,8 +52,7 @@ class Door:
 
     def post(self, name: str, path: str) -> tuple[int, str]:
         """POST {} over HTTP/1.1 as the user named in a certificate. Returns status and message."""
-        context = ssl.create_default_context(cafile=str(self.authority.ca_file))
-        context.load_cert_chain(*self._files(name))
+        context = self.context(name)
         host, _, port = self.node.endpoint.rpartition(":")
         connection = http.client.HTTPSConnection(host, int(port), timeout=TIMEOUT_S, context=context)
         try:
@@ -58,11 +63,15 @@ class Door:
             connection.close()
         return answer.status, json.loads(text)["message"] if text.startswith("{") else text
 
-    def browser(self, name: str) -> httpx.Client:
+    def browser(self, name: str, http2: bool = False) -> httpx.Client:
         """A client of /v1 with this certificate."""
+        url = f"https://{self.node.endpoint}/v1"
+        return httpx.Client(base_url=url, verify=self.context(name), timeout=TIMEOUT_S, http2=http2)
+
+    def context(self, name: str) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=str(self.authority.ca_file))
         context.load_cert_chain(*self._files(name))
-        return httpx.Client(base_url=f"https://{self.node.endpoint}/v1", verify=context, timeout=TIMEOUT_S)
+        return context
 
     def _files(self, name: str) -> tuple[str, str]:
         certificate, key, _ = self.authority.files(name, Subject(name), Purpose.CLIENT)
@@ -172,3 +181,45 @@ def test_the_gateway_rejects_certificates_with_a_common_name(door: Door) -> None
     status, text = door.post("alice", "/v3/kv/range")
     assert status == 400
     assert "CommonName of client sending a request against gateway will be ignored" in text
+
+
+def test_a_page_of_another_origin_reaches_no_api_with_the_certificate(door):
+    """Forms, `no-cors` fetches, images, EventSource and WebSocket need no permission from a preflight."""
+    page = {"User-Agent": "Mozilla/5.0", "Content-Type": "text/plain"}
+    foreign = [{"Origin": "https://evil.example"}, {"Origin": "null"}, {"Sec-Fetch-Site": "cross-site"}]
+    requests = [("POST", path) for path in ("/v1/txn", "/v1/defragment", "/v2/keys/a", "/v3/kv/put", "/v3beta/kv/put")]
+    requests += [("GET", path) for path in ("/v1/watch", "/v1/processes/api/profile", "/v2/keys/a", "//v2/keys/a")]
+    base = f"https://{door.node.endpoint}"
+    door.call("root", "Auth/AuthDisable", rpc_pb2.AuthDisableRequest())  # the certificate alone admits a client
+    try:
+        for http2, headers in product((False, True), foreign):
+            with door.browser("root", http2) as root:
+                for method, path in requests:
+                    answer = root.request(method, base + path, headers=page | headers)
+                    assert (answer.status_code, "your" in answer.text) == (403, True), (path, headers, answer.text)
+                linked = root.get(f"{base}/", headers=page | headers | {"Accept": "text/html"}, follow_redirects=True)
+                assert linked.is_success
+                for own in (page | {"Origin": base, "Sec-Fetch-Site": "same-origin"}, {}):
+                    assert root.post(f"{base}/v3/kv/range", json={"key": "YQ=="}, headers=own).is_success
+        watch = partial(connect, f"wss://{door.node.endpoint}/v3/watch", ssl=door.context("root"), proxy=None)
+        with pytest.raises(InvalidStatus, match="403"):
+            watch(origin="https://evil.example", user_agent_header=page["User-Agent"]).close()
+        watch(origin=base, user_agent_header=page["User-Agent"]).close()
+        watch(origin="http://localhost").close()  # libraries send any origin
+    finally:
+        door.call("root", "Auth/AuthEnable", rpc_pb2.AuthEnableRequest())
+
+
+def test_the_peer_port_and_the_proxies_lend_no_identity(door, tmp_path):
+    cert, key, _ = door.authority.files("proxy", Subject("", ("localhost",)), Purpose.CLIENT)
+    start = ("start", f"--endpoints=https://{door.node.endpoint}")
+    dialling = (f"--cacert={door.authority.ca_file}", f"--cert={cert}", f"--key={key}")
+    with proxy(tmp_path, "gateway", *start) as gateway, proxy(tmp_path, "grpc-proxy", *start, *dialling) as forwarder:
+        with httpx.Client(verify=door.context("alice")) as alice:
+            assert alice.get(f"https://{gateway.endpoint}/v1/me").json()["name"] == "alice"
+        with httpx.Client(verify=door.authority.dialler()) as guest, pytest.raises(httpx.TransportError):
+            guest.get(f"https://{gateway.endpoint}/v1/me")
+        for endpoint, http2 in product((forwarder.endpoint, f"127.0.0.1:{door.node.peer_port}"), (False, True)):
+            with httpx.Client(http1=not http2, http2=http2) as guest, suppress(httpx.TransportError):
+                answer = guest.get(f"http://{endpoint}/v1/me")
+                assert "has_leader" not in answer.text, endpoint

@@ -95,7 +95,7 @@ class Front:
 
     async def _converse(self, scope: Scope, receive: Receive, send: Send) -> None:
         welcome = self._unwanted_host(scope) is None and not self._names_ignored_user(scope)
-        served = scope["path"].startswith(GATEWAY) and welcome
+        served = scope["path"].startswith(GATEWAY) and welcome and not self._guard.refusal(scope)
         if self._gateway is None or not served:
             await send({"type": "websocket.close"})  # before the accept: 403
             return

@@ -10,7 +10,7 @@ can register. With TLS, the certificate prevents this attack. Programs other tha
 affected.
 
 A browser also presents its user's certificate to this member, whichever page made the request. So with a certificate
-that names a user, pages of other origins may not even start a read.
+that names a user, pages of other origins may not even start a read, neither below /v1 nor below /v2 and /v3.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 from quorate.api.http.asgi import Scope
 
 GUARDED: Final = "/v1/"
+APIS: Final = ("v1/", "v2/", "v3/")
 READING: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 BROWSER: Final = b"Mozilla/"
 # Nobody can register names below these (RFC 6761, 6762, 8375; ICANN's .internal), or only Kubernetes assigns them.
@@ -54,18 +55,22 @@ class Guard:
 
     def refusal(self, scope: Scope) -> str:
         """The reason why a request is refused, and the remedy. Empty for an allowed request."""
-        if not scope["path"].startswith(GUARDED):
+        is_guarded = scope["path"].startswith(GUARDED)
+        has_certificate = bool(certified_name(scope)) and scope["path"].lstrip("/").startswith(APIS)
+        if not is_guarded and not has_certificate:
             return ""
         headers = {name: value.decode("latin-1") for name, value in scope["headers"]}
         origin, host = headers.get(b"origin", "").lower(), headers.get(b"host", "").lower()
         if origin in self._origins:
             return ""
-        if origin and scope["method"] not in READING and origin.partition("://")[2] != host:
+        is_browser = headers.get(b"user-agent", "").startswith(BROWSER.decode())
+        if not is_guarded and not is_browser and b"sec-fetch-site" not in headers:
+            return ""  # libraries for WebSocket send an origin too
+        if is_guarded and origin and scope["method"] not in READING and origin.partition("://")[2] != host:
             return f"the page of {origin} may not write here: add its origin to --cors if it is yours"
-        if certified_name(scope) and not _is_same_origin(headers):
+        if has_certificate and not _is_same_origin(headers):
             return "a page of another origin may not use your certificate: add its origin to --cors if it is yours"
-        is_browser = bool(origin) or headers.get(b"user-agent", "").startswith(BROWSER.decode())
-        if is_browser and scope["scheme"] == "http" and not self._is_own(host):
+        if (origin or is_browser) and scope["scheme"] == "http" and not self._is_own(host):
             return f'"{host}" is no name of this member: add http://{host} to --cors if it is (DNS rebinding)'
         return ""
 
