@@ -63,3 +63,18 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: make containers REPEAT=late
+
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # it runs the last release
+      - uses: ./.github/actions/tools
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: kubernetes
+          create-args: --channel conda-forge kubernetes-server
+      - run: sudo env "PATH=$PATH" make kubernetes MORE="--megabytes 1000 --minutes 60"
+        shell: bash -el {0}

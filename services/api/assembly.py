@@ -267,6 +267,8 @@ def client_sockets(config: Config) -> list[ListenSocket]:
     share_port = config.socket_reuse_port or config.api_workers > 1
     # The first worker also serves the connections that consensus forwards from the peer port.
     on_peer_port = [] if lifecycle.worker_number() else open_sockets(f"unix://{config.run_path / CALLS_SOCKET}")
+    if on_peer_port:
+        (config.run_path / CALLS_SOCKET).chmod(0o700)  # the operator's umask is for the sockets of listen URLs
     sockets = [ListenSocket(bound, None, "peer") for bound in on_peer_port]
     urls = [url for url, _ in wanted]
     for url, kind in wanted:

@@ -99,7 +99,7 @@ def test_a_stopping_leader_fails_no_put_and_causes_no_gap() -> None:
 
 def test_a_new_member_that_contacts_a_lagging_one_waits_for_others() -> None:
     """The first member that it asks was paused since before the addition, and the others do not answer for a moment."""
-    with quorate_cluster(3) as cluster:
+    with quorate_cluster(3, "--strict-reconfig-check=false") as cluster:  # or no member is added while one is down
         lagging = cluster.nodes[0]
         lagging.kill()
         leader, follower = others(cluster, lagging)
