@@ -76,6 +76,8 @@ def _hits(keys: list[bytes], words: list[bytes]) -> list[int]:
         everything = everything.lower()
     if not all(word in everything for word in words):
         return []
+    if len(keys) == 1:  # which may be far longer than a slice
+        return [0]
     texts = list(map(bytes.lower, keys)) if folds else keys
     positions = list(range(len(keys)))
     for word in words:
