@@ -337,12 +337,56 @@ def test_a_null_or_missing_field_never_widens_a_request(member):
     assert tried >= {"/v1/compact", "/v1/undo", "/v1/txn", "/v1/roles", "/v1/roles/{name}/permissions"}
 
 
-@pytest.mark.parametrize("more", [{"prefix": True, "end": "b"}, {"open": True, "end": "b"}, {"key_base64": "YQ=="}])
+@pytest.mark.parametrize(
+    "more", [{"prefix": True, "end": "b"}, {"open": True, "end": "b"}, {"key_base64": "YQ=="}, {"end": "A"}]
+)
 def test_an_ambiguous_permission_makes_no_role(member, more):
     assert (
         member.root.post("/v1/roles", json={"name": "wide", "permissions": [{"key": "a", **more}]}).status_code == 400
     )
     assert "wide" not in [role["name"] for role in member.root.get("/v1/roles").json()]
+
+
+def test_true_is_no_number(member):
+    tried = set()
+    for method, path, operation in member.routes:
+        schema = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+        model = member.schemas.get(schema.get("$ref", "").rpartition("/")[2], {})
+        for name, field in model.get("properties", {}).items():
+            if any(each.get("type") == "integer" for each in field.get("anyOf", [field])):
+                answer = member.root.request(method, target(path, operation), json=BODIES.get(path, {}) | {name: True})
+                assert f"{name}: give a number" in answer.text, (path, name)
+                tried.add(name)
+    assert tried >= {"to", "ttl", "revision"}
+    assert "give a number" in member.root.post("/v1/txn", json={"if": [{"key": "a", "version": False}]}).text
+
+
+@pytest.mark.parametrize("more", [{"roles": ["team", "none"]}, {"password": ""}, {"password": "é" * 37}])
+def test_a_rejected_user_does_not_exist(member, more):
+    assert member.root.post("/v1/users", json={"name": "half", **more}).status_code == 400
+    assert "half" not in [user["name"] for user in member.root.get("/v1/users").json()]
+
+
+def test_a_long_password_is_no_server_error(member):
+    assert member.root.put("/v1/users/alice/password", json={"password": "p" * 73}).status_code == 400
+    assert member.guest.post("/v1/session", json={"name": "alice", "password": "p" * 73}).status_code in (400, 401)
+
+
+def test_every_listed_permission_can_be_revoked(member):
+    forms = [{}, {"prefix": True}, {"open": True}, {"end": "a\0"}, {"end": "c"}]
+    permissions = [{"key": key, **form} for key, form in product(("", "a"), forms)]
+    role = member.root.post("/v1/roles", json={"name": "forms", "permissions": permissions}).json()
+    for listed in role["permissions"]:
+        del listed["access"]
+        member.root.post("/v1/roles/forms/permissions/revoke", json=listed).raise_for_status()
+    assert member.root.get("/v1/roles/forms").json()["permissions"] == []
+
+
+def test_a_part_never_replaces_a_value(member):
+    member.put("whole", "{}")
+    assert member.raw("PATCH", "/v1/keys/whole", b"[]", {"Content-Type": "application/json-patch+json"})[0] == 415
+    assert member.raw("PUT", "/v1/keys/whole", b"a", {"Content-Range": "bytes 0-0/2"})[0] == 400
+    assert member.value("whole") == "{}"
 
 
 def test_no_write_ignores_a_part_of_its_request(member):
@@ -357,6 +401,8 @@ def test_no_write_ignores_a_part_of_its_request(member):
                 assert member.root.request(method, empty, content="{}").status_code == 400, (path, name)
         if method == "DELETE":
             assert "no body" in member.root.request(method, url, json={"dry_run": True}).text, path
+            if not path.startswith("/v1/keys"):
+                assert "slash" in member.root.request(method, url.replace("?", "/?")).text, path
     for method, name in product(("PUT", "PATCH", "DELETE"), ("If-Match", "If-None-Match")):
         assert member.raw(method, "/v1/keys/walk", b"{}", {name: ""})[0] in (400, 412), (method, name)
     assert before == member.root.get("/v1/tree").json()["revision"]

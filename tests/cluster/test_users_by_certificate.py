@@ -202,10 +202,11 @@ def test_a_page_of_another_origin_reaches_no_api_with_the_certificate(door):
                 for own in (page | {"Origin": base, "Sec-Fetch-Site": "same-origin"}, {}):
                     assert root.post(f"{base}/v3/kv/range", json={"key": "YQ=="}, headers=own).is_success
         watch = partial(connect, f"wss://{door.node.endpoint}/v3/watch", ssl=door.context("root"), proxy=None)
-        with pytest.raises(InvalidStatus, match="403"):
-            watch(origin="https://evil.example", user_agent_header=page["User-Agent"]).close()
-        watch(origin=base, user_agent_header=page["User-Agent"]).close()
-        watch(origin="http://localhost").close()  # libraries send any origin
+        as_page = partial(watch, user_agent_header=page["User-Agent"])
+        with pytest.raises(InvalidStatus, match="403"), as_page(origin="https://evil.example"):
+            pass
+        with as_page(origin=base) as own_page, watch(origin="http://localhost") as library:  # they send any origin
+            assert own_page.response.status_code == library.response.status_code == 101
     finally:
         door.call("root", "Auth/AuthEnable", rpc_pb2.AuthEnableRequest())
 

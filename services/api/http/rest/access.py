@@ -1,21 +1,26 @@
 """/v1/session, me, users and roles: log in, and manage permissions."""
 
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from typing import Annotated, Final, Literal, Self
 
 from fastapi import Path
 from pydantic import Field, model_validator
 
+from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.cluster import has_leader
-from quorate.api.http.rest.models import Model, Named
+from quorate.api.http.rest.models import Body, Model, Named
 from quorate.api.http.rest.names import joined, split
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import auth_pb2 as auth
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire.errors import Code
 from quorate.wire.ranges import OPEN_END, prefix_end
 
 TAG: Final = "Access"
+PASSWORD_BYTES_MAX: Final = 72  # bcrypt's limit
 
 router = api_router(TAG)
 
@@ -26,7 +31,7 @@ Role = Annotated[str, Path(description="Name of the role.", examples=["reader"])
 Access = Literal["read", "write", "readwrite"]
 
 
-class Credentials(Model):
+class Credentials(Body):
     """Name and password of a user."""
 
     name: str = Field(examples=["root"], description="Name of the user.")
@@ -69,7 +74,7 @@ class Me(Model):
     writes: list[Keys] = Field(description="Keys that the caller may write.")
 
 
-class NewUser(Model):
+class NewUser(Body):
     """A user to add."""
 
     name: str = Field(min_length=1, examples=["alice"], description="Name of the user.")
@@ -82,7 +87,7 @@ class NewUser(Model):
     roles: list[str] = Field(default=[], description="Roles of the new user.")
 
 
-class Password(Model):
+class Password(Body):
     """A new password."""
 
     password: str = Field(min_length=1, examples=["secret"], description="The new password.")
@@ -101,7 +106,7 @@ class Permission(Keys):
     access: Access = Field(default="read", description="The kind of access.")
 
 
-class NewRole(Model):
+class NewRole(Body):
     """A role to add."""
 
     name: str = Field(min_length=1, examples=["reader"], description="Name of the role.")
@@ -142,8 +147,8 @@ async def read_me(store: Reader) -> Me:
         console=store.services.console,
         member=config.name if config and (grants.user or not grants.enabled) else None,
         has_leader=has_leader(store),
-        reads=[_keys(each.key, each.range_end) for each in grants.readable],
-        writes=[_keys(each.key, each.range_end) for each in grants.writable],
+        reads=[_granted(each.key, each.range_end) for each in grants.readable],
+        writes=[_granted(each.key, each.range_end) for each in grants.writable],
     )
 
 
@@ -156,10 +161,11 @@ async def list_users(store: Reader) -> list[UserView]:
 @router.post("/users", summary="Add a user", status_code=201)
 async def add_user(store: Writer, user: NewUser) -> UserView:
     options = auth.UserAddOptions(no_password=user.password is None)
-    request = rpc.AuthUserAddRequest(name=user.name, password=user.password or "", options=options)
+    request = rpc.AuthUserAddRequest(name=user.name, password=_hashable(user.password or ""), options=options)
     await store.call("Auth/UserAdd", request, rpc.AuthUserAddResponse)
-    for role in user.roles:
-        await grant_role(store, user.name, role)
+    async with _undone_if_rejected(lambda: delete_user(store, user.name)):
+        for role in user.roles:
+            await grant_role(store, user.name, role)
     return await _user(store, user.name)
 
 
@@ -170,7 +176,7 @@ async def read_user(store: Reader, name: User) -> UserView:
 
 @router.put("/users/{name}/password", summary="Change a password", status_code=204)
 async def change_password(store: Writer, name: User, wanted: Password) -> None:
-    request = rpc.AuthUserChangePasswordRequest(name=name, password=wanted.password)
+    request = rpc.AuthUserChangePasswordRequest(name=name, password=_hashable(wanted.password))
     await store.call("Auth/UserChangePassword", request, rpc.AuthUserChangePasswordResponse)
 
 
@@ -199,11 +205,15 @@ async def list_roles(store: Reader) -> list[RoleView]:
 
 @router.post("/roles", summary="Add a role", dependencies=LARGE_BODY, status_code=201, response_model_exclude_none=True)
 async def add_role(store: Writer, role: NewRole) -> RoleView:
-    for permission in role.permissions:
-        _interval(permission)  # a bad one must not leave half a role behind
     await store.call("Auth/RoleAdd", rpc.AuthRoleAddRequest(name=role.name), rpc.AuthRoleAddResponse)
-    for permission in role.permissions:
-        await grant_permission(store, role.name, permission)
+
+    async def undo() -> None:
+        if role.name != "root":  # users can hold this role before it exists, and would lose it
+            await delete_role(store, role.name)
+
+    async with _undone_if_rejected(undo):
+        for permission in role.permissions:
+            await grant_permission(store, role.name, permission)
     return await _role(store, role.name)
 
 
@@ -239,6 +249,24 @@ async def delete_role(store: Writer, name: Role) -> None:
     await store.call("Auth/RoleDelete", rpc.AuthRoleDeleteRequest(role=name), rpc.AuthRoleDeleteResponse)
 
 
+@asynccontextmanager
+async def _undone_if_rejected(undo: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+    """Leave no half of a new user or role behind, so that the corrected request succeeds."""
+    try:
+        yield
+    except Failed as failed:
+        if failed.code in (Code.INVALID_ARGUMENT, Code.FAILED_PRECONDITION):
+            with suppress(Failed):  # the caller needs the first error
+                await undo()
+        raise
+
+
+def _hashable(password: str) -> str:
+    if len(password.encode()) > PASSWORD_BYTES_MAX:
+        raise Failed(Code.INVALID_ARGUMENT, f"password: may have {PASSWORD_BYTES_MAX} bytes")
+    return password
+
+
 async def _user(store: Store, name: str) -> UserView:
     found = await store.call("Auth/UserGet", rpc.AuthUserGetRequest(name=name), rpc.AuthUserGetResponse)
     return UserView(name=name, roles=list(found.roles))
@@ -252,8 +280,14 @@ async def _role(store: Store, name: str) -> RoleView:
     return RoleView(name=name, permissions=permissions)
 
 
+def _granted(key: bytes, range_end: bytes) -> Keys:
+    """An interval of merged permissions, where a single key has an end too."""
+    return _keys(key, b"" if range_end == key + b"\0" else range_end)
+
+
 def _keys(key: bytes, range_end: bytes) -> Keys:
-    if not range_end or range_end == key + b"\0":
+    """A permission in the form that revokes it."""
+    if not range_end:
         return Keys(**split("key", key))
     if range_end == prefix_end(key):
         return Keys(**split("key", key), prefix=True)

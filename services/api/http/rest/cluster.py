@@ -16,7 +16,7 @@ from pydantic import Field
 from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest import findings, peers
 from quorate.api.http.rest.findings import Finding, Samples
-from quorate.api.http.rest.models import REVISION, Model
+from quorate.api.http.rest.models import REVISION, Body, Model
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
@@ -63,7 +63,7 @@ class Members(Model):
     leader: str | None = Field(default=None, description="Id of the leader, which reports `entries_behind`.")
 
 
-class NewMember(Model):
+class NewMember(Body):
     """A member to add. Add it before you start it."""
 
     peer_urls: list[str] = Field(

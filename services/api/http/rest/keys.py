@@ -159,6 +159,9 @@ async def store_key(
 )
 async def patch_key(request: Request, store: Writer, key: KeyOfPath, conditions: Conditional) -> Response:
     """The change is atomic, and all other bytes of the value stay as they are."""
+    if request.headers.get("content-type", "").lower().startswith("application/json-patch"):
+        detail = 'a JSON Patch (RFC 6902) would replace the value: send a merge patch, such as {"replicas": 3}'
+        raise Problem(415, "not-a-merge-patch", detail, Code.INVALID_ARGUMENT)
     patch = await request.body()
     await check_json(patch, store)
     began = time.monotonic()

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.keys import TTL_MAX
-from quorate.api.http.rest.models import REVISION, Model, Named
+from quorate.api.http.rest.models import REVISION, Body, Model, Named
 from quorate.api.http.rest.names import lease_id, lease_text, split
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
@@ -28,7 +28,7 @@ router = api_router("Leases", "/leases")
 Id = Annotated[str, Path(pattern="^[0-9a-fA-F]{1,16}$", description="The lease, hexadecimal.", examples=["694d8"])]
 
 
-class NewLease(Model):
+class NewLease(Body):
     """A lease to grant."""
 
     ttl: int = Field(ge=1, le=TTL_MAX, description="Time to live in seconds, without a renewal.", examples=[60])

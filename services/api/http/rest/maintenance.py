@@ -4,7 +4,7 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
-from quorate.api.http.rest.models import REVISION, Model
+from quorate.api.http.rest.models import REVISION, Body, Model
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import rpc_pb2 as rpc
@@ -19,7 +19,7 @@ class Alarm(Model):
     alarm: str = Field(description="`NOSPACE` or `CORRUPT`.", examples=["NOSPACE"])
 
 
-class Compaction(Model):
+class Compaction(Body):
     """The revision to compact."""
 
     revision: int | None = Field(

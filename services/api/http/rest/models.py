@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import Annotated, Any, Final, Self
 
 from fastapi import Query
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator
 
 from quorate.api.http.rest.names import lease_text, split
 from quorate.proto import explore_pb2 as explore
@@ -38,6 +38,18 @@ class Model(BaseModel):
     """Answers leave out fields that are None."""
 
     model_config = ConfigDict(extra="forbid")
+
+
+class Body(Model):
+    """The JSON of a request."""
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _is_no_false_number(cls, value: Any, info: ValidationInfo) -> Any:
+        """Otherwise, `"to": true` would restore revision 1, the empty store."""
+        if isinstance(value, bool) and cls.model_fields[info.field_name or ""].annotation in (int, int | None):
+            raise ValueError("give a number, not true or false")
+        return value
 
     def reject_null(self, *names: str) -> None:
         """Raise ValueError if one of these fields is null and none has a value.

@@ -49,7 +49,7 @@ def answer(request: Request, error: Exception) -> Response:
                 status = 401
         case RequestValidationError():
             first = error.errors()[0]
-            where = ".".join(map(str, first["loc"][1:]))
+            where = ".".join(map(str, first["loc"][1:] or (first["loc"] if first["type"] == "missing" else ())))
             what = first["msg"].removeprefix("Value error, ")
             text = f"{where}: {what}" if where else what
             code, status, kind = Code.INVALID_ARGUMENT, 400, "bad-parameter"

@@ -25,13 +25,14 @@ from quorate.api.http.asgi import App, BodyTooLarge, Disconnected, Message, Rece
 from quorate.api.http.conditions import ANY, WEAK, Conditions
 from quorate.api.http.gateway_answers import FAILURE
 from quorate.api.http.origins import GUARDED
-from quorate.api.http.rest import models
+from quorate.api.http.rest import models, problems
 from quorate.api.http.rest.budget import PAUSE_S, SMALL_BYTES, Budget, Memory
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Services, Store
 from quorate.wire.errors import Code
 
 FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
+KEYS: Final = f"{GUARDED}keys/"
 FORM: Final = b"application/x-www-form-urlencoded"  # the content type that `curl -d` sends
 ITEMS_MIN: Final = 5000  # of a JSON body; more if --max-txn-ops needs them
 ITEMS_PER_OPERATION: Final = 16  # a condition and an operation in each branch
@@ -49,6 +50,11 @@ class Requests:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http" or not scope["path"].startswith(GUARDED):
             await self._app(scope, receive, send)
+            return
+        if scope["method"] == "DELETE" and scope["raw_path"].endswith(b"/") and not scope["path"].startswith(KEYS):
+            # The router would redirect /v1/users/bob/ to the user.
+            missing = Failed(Code.NOT_FOUND, "the path ends with a slash, so a name is missing; nothing was deleted")
+            await problems.answer(Request(scope), missing)(scope, receive, send)
             return
         budget = Budget(self._memory)
         is_head = scope["method"] == "HEAD"  # the HTTP server leaves out the body
@@ -231,6 +237,8 @@ async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request
 
     The body of `curl -d '{…}'` is JSON. Browsers must send the right type, so that they ask for permission first.
     """
+    if "content-range" in request.headers:  # RFC 9110, 14.5
+        raise Failed(Code.INVALID_ARGUMENT, "Content-Range: a part would replace the whole; send the whole body")
     services: Services = request.app.state.services
     budget: Budget = request.state.budget
 

@@ -11,7 +11,7 @@ from pydantic import Field, model_validator
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.budget import MIB, PAGE_BYTES
-from quorate.api.http.rest.models import REVISION, Model, Pair
+from quorate.api.http.rest.models import REVISION, Body, Model, Pair
 from quorate.api.http.rest.names import joined, lease_id
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
@@ -35,7 +35,7 @@ _OPERATIONS: Final = ("put", "get", "delete", "get_prefix", "delete_prefix")
 router = api_router("Keys")
 
 
-class Condition(Model):
+class Condition(Body):
     """A key and one condition for it."""
 
     key: str | None = Field(default=None, description="The key.")
@@ -81,7 +81,7 @@ class Condition(Model):
         return found
 
 
-class Operation(Model):
+class Operation(Body):
     """One of `put`, `get`, `delete`, `get_prefix` and `delete_prefix`, with its key."""
 
     put: str | None = Field(default=None, description="Store `value` under this key.")
@@ -119,7 +119,7 @@ class Operation(Model):
         return rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=key, range_end=end))
 
 
-class Transaction(Model):
+class Transaction(Body):
     """If all conditions hold, runs the operations of `then`, else those of `else`, in one revision."""
 
     model_config = Model.model_config | {

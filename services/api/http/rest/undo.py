@@ -13,7 +13,7 @@ from pydantic import Field, model_validator
 
 from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.budget import PAGE_BYTES, json_bytes
-from quorate.api.http.rest.models import PARTIAL, Difference, Model, Named, Problem
+from quorate.api.http.rest.models import PARTIAL, Body, Difference, Model, Named, Problem
 from quorate.api.http.rest.names import joined, split, text_of
 from quorate.api.http.rest.problems import Problem as Refusal
 from quorate.api.http.rest.problems import kind_of
@@ -35,7 +35,7 @@ router = api_router("Explore")
 Batch = list[explore.Difference]
 
 
-class Undo(Model):
+class Undo(Body):
     """Either `revision`, to undo one change, or `to`, to restore a key or all keys below a prefix to a revision."""
 
     model_config = Model.model_config | {
