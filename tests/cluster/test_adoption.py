@@ -1,6 +1,7 @@
 """A directory that etcdutl restored is taken over; one that etcd has used is not."""
 
 import json
+import os
 import shutil
 import subprocess
 
@@ -73,3 +74,14 @@ def test_a_restored_directory_that_etcd_has_used_is_refused(backup) -> None:
         wait_until(lambda: node.process.poll() is not None, "the refusal")
         assert "holds the data of an etcd" in node.log_tail()
         assert ["member"] == [path.name for path in node.data_dir.iterdir()]
+
+
+def test_a_damaged_restore_is_refused_in_one_sentence_and_stays(backup) -> None:
+    with servers.cluster(servers.quorate(), 1) as cluster:
+        (node,) = cluster.nodes
+        restore(cluster, backup)
+        os.truncate(node.data_dir / "member/snap/db", 9000)
+        node.start()
+        wait_until(lambda: node.process.poll() is not None, "the refusal")
+        assert node.log_tail().splitlines()[-1].startswith("quorate: cannot take over")
+        assert 9000 == (node.data_dir / "member/snap/db").stat().st_size

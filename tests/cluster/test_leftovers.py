@@ -87,6 +87,17 @@ def test_sockets_have_the_operators_mode_and_a_stop_leaves_only_the_data(node) -
     assert ["member"] == [path.name for path in node.data_dir.iterdir()]
 
 
+def test_a_restore_accepts_what_a_killed_node_left_beside_its_data(node) -> None:
+    node.flags = (*node.flags, f"--run-dir={node.data_dir}/.run")  # as with a read-only root file system
+    start(node)
+    programs, backup = Path(sys.executable).parent, node.directory / "backup.db"
+    subprocess.run([programs / "quoratectl", "--endpoints", node.endpoint, "snapshot", "save", backup], check=True)
+    node.kill()
+    shutil.rmtree(node.data_dir / "member")
+    assert {".run", "run"} == {path.name for path in node.data_dir.iterdir()}
+    subprocess.run([programs / "quorateutl", "snapshot", "restore", backup, "--data-dir", node.data_dir], check=True)
+
+
 @pytest.mark.parametrize("moment", ["launcher", "exec", "quorate.node.supervise", "quorate.api"])
 def test_sigterm_ends_process_1_at_any_moment(node, moment) -> None:
     alone = ("unshare", "--map-root-user", "--pid", "--fork")

@@ -69,8 +69,8 @@ class Ledger:
         counts = list(counts)
         try:
             self._record_in_file(counts)
-        except OSError:  # the disk is full: continue in memory
-            self._is_saved = False
+        except OSError as error:  # the disk is full, or another worker has the lock: continue in memory
+            self._is_saved &= isinstance(error, BlockingIOError)
             self._record(counts)
         totals: Samples = {}
         for account in self._accounts.values():

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sqlite3
 import sys
 from contextlib import suppress
 from dataclasses import replace
@@ -22,9 +23,11 @@ from quorate.ctl.files.bbolt import BboltError
 from quorate.ctl.files.restore import Wishes, restore
 from quorate.node import logs
 from quorate.node.launcher import etcd_data, succession
-from quorate.node.places import ADOPTION
+from quorate.node.places import ADOPTION, ETCDS_MEMBER
 from quorate.node.process.default_signals import end_on_signals
+from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
+from quorate.storage.db.schema import DamagedDatabase
 
 
 def adopt(config: Config) -> Path:
@@ -39,7 +42,7 @@ def adopt(config: Config) -> Path:
     shutil.rmtree(directory / ADOPTION, ignore_errors=True)
     draft = replace(config, data_dir=str(directory / ADOPTION))
     restore(config.database_path, draft, Wishes(skip_hash_check=True), meta)
-    names = (directory / f"member.etcd{f'.{number}' if number else ''}" for number in count())
+    names = (directory / (f"{ETCDS_MEMBER}.{number}" if number else ETCDS_MEMBER) for number in count())
     original = config.member_path.rename(next(name for name in names if not name.exists()))
     etcd_data.complete_adoption(directory)
     return original
@@ -51,7 +54,7 @@ def main() -> None:
     logs.start(config, "node")
     try:
         original = adopt(config)
-    except (click.ClickException, BboltError, OSError) as error:
+    except (click.ClickException, OperatorError, DamagedDatabase, BboltError, sqlite3.DatabaseError, OSError) as error:
         sys.exit(f"quorate: cannot take over {config.data_dir} (--data-dir), which etcdutl restored: {error}")
     logs.named().info("took over a directory that etcdutl restored", original=str(original))
     for descriptor in map(int, os.listdir("/proc/self/fd")):  # noqa: PTH208 - numbers

@@ -18,7 +18,8 @@ from quorate.consensus.members.membership import Meta
 from quorate.consensus.start import restored_log as log
 from quorate.ctl.files import etcd_file
 from quorate.node.disk.directories import sync_directory
-from quorate.node.places import LOCK_FILE, RUN_LINK
+from quorate.node.launcher import run_directory
+from quorate.node.places import ETCDS_MEMBER, LOCK_FILE, RUN_LINK
 from quorate.node.settings.config import Config
 from quorate.storage.backup import restoration as database
 from quorate.storage.db import schema
@@ -26,7 +27,7 @@ from quorate.storage.db import schema
 DRAFT: Final = "restoring"
 LOG_BEGUN: Final = "restoring-wal-dir"  # marks a data directory whose log, in another directory, is incomplete
 OF_VOLUMES: Final = ("lost+found", ".snapshot", ".zfs")  # may exist at the top of a file system
-OF_NODES: Final = (RUN_LINK, LOCK_FILE, "fixtures")  # the last holds the certificates of --auto-tls
+OF_NODES: Final = (RUN_LINK, LOCK_FILE, "fixtures", ETCDS_MEMBER)  # fixtures: the certificates of --auto-tls
 DIRECTORY_MODE: Final = 0o700
 
 
@@ -106,7 +107,7 @@ def _is_empty(log_directory: Path) -> bool:
 
 def _holds_only(directory: Path, names: set[str]) -> bool:
     try:
-        return {path.name for path in directory.iterdir()} <= names
+        return all(path.name in names or run_directory.is_derived(path) for path in directory.iterdir())
     except OSError:
         return False
 
