@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import count, islice
 from pathlib import Path
 
-from harness.simulation.whole.faults.attacks import ATTACKS
+from harness.simulation.whole.faults.kinds import ATTACKS
 from harness.simulation.whole.many import lines_of, many, sum_up
 from harness.simulation.whole.plan import draw
 from harness.simulation.whole.run import Outcome, run

@@ -17,7 +17,7 @@ from harness.simulation.whole.clients.impatient import Impatient
 from harness.simulation.whole.clients.rights import Guest, Outsider, Warden
 from harness.simulation.whole.clients.watchers import Watcher
 from harness.simulation.whole.cluster import SimCluster, simulated
-from harness.simulation.whole.faults.attacks import attack
+from harness.simulation.whole.faults.kinds import attack
 from harness.simulation.whole.plan import Plan, Visitor
 from harness.simulation.whole.rules.expiry import Expiry
 from harness.simulation.whole.rules.ledger import demand

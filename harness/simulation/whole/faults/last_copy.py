@@ -16,7 +16,7 @@ from harness.simulation.whole.system.world import MS, SECOND
 from quorate.consensus.start import bootstrap
 
 if TYPE_CHECKING:
-    from harness.simulation.whole.faults.attacks import Attack
+    from harness.simulation.whole.faults.attack import Attack
 
 EVIDENCE = ("database", "membership", "other member")
 POLL = SECOND // 10

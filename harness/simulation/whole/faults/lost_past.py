@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from harness.simulation.whole.system.world import SECOND, Violation
 
 if TYPE_CHECKING:
-    from harness.simulation.whole.faults.attacks import Attack
+    from harness.simulation.whole.faults.attack import Attack
     from harness.simulation.whole.node import SimNode
 
 QUIET = 2 * SECOND  # after other faults, until their effects have ended

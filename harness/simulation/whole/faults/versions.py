@@ -12,7 +12,7 @@ from quorate.wire import levels
 
 if TYPE_CHECKING:
     from harness.simulation.whole.cluster import SimCluster
-    from harness.simulation.whole.faults.attacks import Attack
+    from harness.simulation.whole.faults.attack import Attack
 
 OLD: Final = 0  # the level of version 0.1.0
 USED: Final = "new feature is used"  # counted beside the faults
