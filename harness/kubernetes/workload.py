@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import random
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -55,7 +55,7 @@ class Workload:
 
     def write(self, size_bytes: int = 100) -> None:
         name = f"object-{next(self._numbers)}"
-        created = {"metadata": {"name": name}, "data": {"value": os.urandom(size_bytes // 2).hex()}}
+        created = {"metadata": {"name": name}, "data": {"value": random.Random(name).randbytes(size_bytes // 2).hex()}}
         with suppress(httpx.TransportError):
             if self._api.post(f"{DEFAULT}/configmaps", json=created).is_success:
                 self.acknowledged.add(name)

@@ -79,6 +79,6 @@ def _read(path: str) -> x509.Certificate | None:
     """The first to expire among the certificates in use from a file. The file may be newer, if its load failed."""
     certificates = []
     for block in loaded_certificates(path):
-        with suppress(ValueError):
+        with suppress(ValueError, x509.InvalidVersion):
             certificates.append(x509.load_der_x509_certificate(block))
     return min(certificates, key=lambda one: one.not_valid_after_utc, default=None)

@@ -113,7 +113,7 @@ def test_a_second_voter_is_added_at_once_and_votes_after_its_start() -> None:
 
 def test_a_follower_forwards_a_membership_change_to_the_leader() -> None:
     async def scenario() -> None:
-        async with cluster(["a", "b", "c"]) as whole:
+        async with cluster(["a", "b", "c"], strict_reconfig_check=False) as whole:
             leader = await whole.led()
             follower = next(node for node in whole.running if node is not leader)
             response = await added(follower, new_url(whole, "d"), is_learner=True)

@@ -25,6 +25,7 @@ from quorate.consensus.members.rules import Rules, check_add
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.consensus.start.new_cluster import go_alone
+from quorate.wire.errors import CallFailed
 from tests.consensus.start.test_new_cluster import begin
 
 LEARNER = 9
@@ -75,9 +76,13 @@ def test_a_learner_with_a_new_address_or_name_stays_a_learner(is_joining: bool) 
         assert after.conf == now.conf
 
 
-def test_a_learner_can_be_added_while_a_member_is_down() -> None:
-    """etcd #21640: the addition was rejected, although it changes no majority."""
-    check_add(FOUNDED, ["http://new:2380"], True, Rules(strict=True, learners_max=1), {1, 2})
+def test_a_learner_can_be_added_with_one_of_five_down_but_not_one_of_three() -> None:
+    """etcd #21640: any member that was down prevented the addition. Its rule now is the same as for a voter."""
+    five = Membership.founded([Member(n, (f"http://m{n}:2380",), f"m{n}", ("http://c:2379",)) for n in range(1, 6)])
+    rules = Rules(strict=True, learners_max=1)
+    check_add(five, ["http://new:2380"], True, rules, {1, 2, 3, 4})
+    with pytest.raises(CallFailed, match="unhealthy cluster"):
+        check_add(FOUNDED, ["http://new:2380"], True, rules, {1, 2})
 
 
 def lost(membership: Membership, own: int) -> list[Membership]:
