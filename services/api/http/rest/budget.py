@@ -22,6 +22,7 @@ SMALL_BYTES: Final = 64 * 1024  # as much as a request's head; granted even if l
 WORK_S_MAX: Final = 10.0  # of api's event loop
 SLICE_S: Final = 0.0003  # of work, before other requests run
 PAUSE_S: Final = 0.001  # the resolution of the event loop's timers
+PAUSE_TIMES: Final = 3  # a pause is so many times its slice: a put needs several turns, and should meet one slice
 TURN_WAIT_S: Final = 2.0  # then the answer is 429
 REST_S_MAX: Final = 0.05
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\0\t\n\r"))  # a value with a zero byte is sent in base64
@@ -110,7 +111,7 @@ class Budget:
             self._worked_s += now - self._slice_began
             if self._worked_s > WORK_S_MAX:
                 raise too_much(f"{WORK_S_MAX:g} s of processor time")
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(min(max(PAUSE_S, PAUSE_TIMES * (now - self._slice_began)), REST_S_MAX))
             self._slice_began = time.thread_time()
 
     async def paced(self, items: Iterable[T]) -> AsyncIterator[T]:
