@@ -282,7 +282,7 @@ def promoted(guarded: Guarded, node: Node, number: int) -> bool:
 
 def test_a_follower_promotes_a_learner_with_auth_enabled() -> None:
     """etcd #20757: the follower forwarded the request without its user, and the leader accepted it from anybody."""
-    with guarded_cluster(3) as guarded:
+    with guarded_cluster(3, "--strict-reconfig-check=false") as guarded:
         follower = guarded.follower()
         node = servers.newcomer(guarded.cluster, "learner")
         request = rpc_pb2.MemberAddRequest(peerURLs=[node.peer_url], isLearner=True)

@@ -96,7 +96,7 @@ def test_words_without_effect_are_named(capsys: pytest.CaptureFixture[str]) -> N
         (
             ["member", "add", "m", "--peer-urls", "http://a:99999"],
             1,
-            'parse "http://a:99999": port out of range 0-65535',
+            NO_PORT,
         ),
         (
             ["member", "update", "1", "--peer-urls=127.0.0.1:2380"],
