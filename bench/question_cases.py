@@ -3,6 +3,7 @@
 import http.client
 import json
 from functools import partial
+from statistics import median
 from typing import Final
 
 from bench import engine, messages
@@ -13,6 +14,7 @@ from harness import servers
 # By folder: number of keys, bytes of a key, and the value. JSON needs six bytes for a control character.
 FOLDERS: Final = {b"many": (100_000, 30, b"v" * 100), b"long": (3000, 4000, b"v"), b"large": (400, 30, b"\1" * 50_000)}
 QUICK_SHARE: Final = 100
+WINDOWS: Final = 3  # the median counts: a single stall, such as a checkpoint's, sets the p99 of a window
 TXN_BYTES: Final = 60_000  # fits into the window of an HTTP/2 stream
 WORDS: Final = "+".join("k" * length for length in range(1, 16)) + "+kz"  # as many as allowed, and only one is missing
 QUESTIONS: Final = {
@@ -39,12 +41,12 @@ def questions(context: Context) -> Figures:
         _ask(node, "/v1/me", None)  # loads the code behind /v1
         if not context.quick:
             wait_until_idle(cluster)
-        idle_ms = servers.load(puts(node, context.seconds, context.warmup))["p99_ms"]
-        chosen = list(QUESTIONS.items())[: 1 if context.quick else None]
-        p99_ms = {
-            f"{name}_put_p99_ms": beside(context, node, partial(_ask, node, *question), context.seconds)["p99_ms"]
-            for name, question in chosen
-        }
+        windows = range(1 if context.quick else WINDOWS)
+        idle_ms = median(servers.load(puts(node, context.seconds, context.warmup))["p99_ms"] for _ in windows)
+        p99_ms = {}
+        for name, question in list(QUESTIONS.items())[: 1 if context.quick else None]:
+            runs = [beside(context, node, partial(_ask, node, *question), context.seconds) for _ in windows]
+            p99_ms[f"{name}_put_p99_ms"] = median(run["p99_ms"] for run in runs)
     return {"idle_put_p99_ms": idle_ms, **p99_ms, "put_p99_grew": max(p99_ms.values()) / idle_ms}
 
 

@@ -16,6 +16,9 @@ Method = TypeVar("Method", bound=Callable[..., None])
 Cancel = Callable[[], None]  # ends a call whose caller has given up; harmless after the call is done
 
 
+SMALL_PARTS: Final = "quorate-small-parts"  # in the metadata of a RangeStream: favour other calls over throughput
+
+
 class Certified(dict[str, str]):
     """The metadata of an HTTP request whose verified certificate names a user. No header can produce it."""
 

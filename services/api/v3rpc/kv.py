@@ -8,10 +8,10 @@ from typing import Final
 from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import CallStream, Cancel, Done
+from quorate.api.calls.protocols import SMALL_PARTS, CallStream, Cancel, Done
 from quorate.api.calls.quota import Quota
 from quorate.api.calls.ring import Ring
-from quorate.api.v3rpc.range_stream import RangeStream
+from quorate.api.v3rpc.range_stream import SMALL_PART_BYTES, RangeStream
 from quorate.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -64,7 +64,8 @@ class KV:
         return {"/etcdserverpb.KV/RangeStream": StreamRoute(self.range_stream, serves_learner=True)}
 
     def range_stream(self, context: Context, responses: Responses, done: StreamDone) -> CallStream:
-        return RangeStream(self._ring, self._callers, context, responses, done, self._limits.request_bytes_max)
+        part_bytes = SMALL_PART_BYTES if SMALL_PARTS in context.metadata else self._limits.request_bytes_max
+        return RangeStream(self._ring, self._callers, context, responses, done, part_bytes)
 
     def range(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         ring = self._ring

@@ -20,6 +20,7 @@ from quorate.wire.requests import check_range
 from quorate.wire.varints import varint
 
 FIRST_KEYS: Final = 10  # etcd's value; `next_limit` adapts it as etcd does
+SMALL_PART_BYTES: Final = 100_000  # storage and api each pass it on within a millisecond
 FIELD: Final = b"\x0a"  # `range_response` of a RangeStreamResponse
 
 

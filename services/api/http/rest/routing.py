@@ -78,7 +78,7 @@ class Requests:
             budget.hold(max(budget.held_bytes, len(body)))
             for start in range(0, len(body), PIECE_BYTES):
                 has_more = message.get("more_body", False) or start + PIECE_BYTES < len(body)
-                await asyncio.sleep(0)
+                await asyncio.sleep(PAUSE_S)
                 try:
                     async with asyncio.timeout(PIECE_S):
                         await send({**message, "body": bytes(body[start : start + PIECE_BYTES]), "more_body": has_more})

@@ -13,7 +13,7 @@ from fastapi import Depends, Request
 from google.protobuf.message import Message
 
 from quorate.api.calls.exploring import Way
-from quorate.api.calls.protocols import Calls, Certified, Failed, Metadata, call
+from quorate.api.calls.protocols import SMALL_PARTS, Calls, Certified, Failed, Metadata, call
 from quorate.api.http.gateway import metadata_of
 from quorate.api.http.node_view import NodeView
 from quorate.api.http.origins import certified_name
@@ -80,8 +80,9 @@ class Store:
     def __init__(self, services: Services, request: Request) -> None:
         self.services = services
         self.metadata, self.deadline_s = metadata_of(request.headers.raw)
-        if name := certified_name(request.scope):
-            self.metadata = Certified(self.metadata, name)
+        self._certified = certified_name(request.scope)
+        if self._certified:
+            self.metadata = Certified(self.metadata, self._certified)
         self.budget: Budget = request.state.budget
         self._is_reading = request.method == "GET"
         self._is_browser = "origin" in request.headers  # sent with every request that may change something
@@ -125,7 +126,8 @@ class Store:
             waiting.put_nowait(Failed(code, message) if code else None)
 
         method = "/etcdserverpb.KV/RangeStream"
-        stream = self.services.calls.stream(method, self.metadata, respond, done, self.deadline_s)
+        metadata = Certified({**self.metadata, SMALL_PARTS: "true"}, self._certified)
+        stream = self.services.calls.stream(method, metadata, respond, done, self.deadline_s)
         try:
             stream.send(request.SerializeToString())
             while isinstance(part := await waiting.get(), bytes):
