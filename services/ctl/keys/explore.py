@@ -221,7 +221,7 @@ def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_
 
 
 def _effects(preview: Answer, deleted: int) -> str:
-    """What an undo does, in sentences."""
+    """Describe the effect of an undo in sentences."""
     sentences = [f"Keys to put back: {preview['restored'] - deleted}. Keys to delete: {deleted}."]
     if preview["left_out"]:
         sentences.append(f"Keys on leases, which stay as they are: {len(preview['left_out'])}.")
