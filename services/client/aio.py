@@ -68,9 +68,7 @@ class AsyncClient(AsyncEveryday):
 
     def namespace(self, prefix: Key) -> AsyncClient:
         """A client restricted to the keys below a prefix. It shares this client's connections and closes with it."""
-        inner = object.__new__(AsyncClient)
-        inner.connection = NamespacedConnection(self.connection, as_bytes(prefix))
-        return inner
+        return client_of(NamespacedConnection(self.connection, as_bytes(prefix)))
 
     def watch(
         self,
@@ -176,3 +174,10 @@ class AsyncClient(AsyncEveryday):
             if limit.expired():
                 raise LateError(["the earlier versions were not read or restored in time"]) from None
             raise
+
+
+def client_of(connection: Connection) -> AsyncClient:
+    """A client that uses an existing connection."""
+    client = object.__new__(AsyncClient)
+    client.connection = connection
+    return client

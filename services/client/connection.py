@@ -5,7 +5,7 @@ import os
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import Final, TypeVar
+from typing import Final, Self, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -42,17 +42,25 @@ class Connection:
         user: str | None = None,
         password: str | None = None,
         timeout_s: float | None = None,
+        token: str | None = None,
     ) -> None:
+        """`token` is sent in place of the token of a user, and is never renewed."""
         self._endpoints = endpoints
         self._tls = tls
         self._options = options or ChannelOptions()
         self._user = user
         self._password = password or ""
         self._timeout_s = timeout_s
-        self._token: str | None = None
+        self._token = token
         # By event loop. After a fork the parent's stay here unused: closing them would disturb the parent.
         self._pools: dict[asyncio.AbstractEventLoop, Pool] = {}
         self._is_closed = False
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
 
     @property
     def endpoints(self) -> list[str]:

@@ -17,7 +17,9 @@ from quorate.node.settings.spelling import without_quotes
 
 if TYPE_CHECKING:
     from quorate.client.aio import AsyncClient
+    from quorate.client.connection import Connection
     from quorate.client.endpoints import ChannelOptions
+    from quorate.client.methods import A, Method, Q
     from quorate.client.tls import TlsFiles
     from quorate.ctl.output.printers import Printer
 
@@ -136,75 +138,72 @@ class Settings:
             receive_bytes_max=self.max_recv_bytes or RECEIVE_BYTES_MAX,
         )
 
-    def client(self, endpoints: Sequence[str] | None = None, unlimited: bool = False) -> AsyncClient:
-        """A client of these endpoints. With `unlimited`, only an explicit --command-timeout limits its calls."""
-        from quorate.client.aio import AsyncClient
+    def connection(self, endpoints: Sequence[str] | None = None, unlimited: bool = False) -> Connection:
+        """A connection to these endpoints. With `unlimited`, only an explicit --command-timeout limits its calls."""
+        from quorate.client.connection import Connection
+        from quorate.client.endpoints import parse_all
 
         if self.auth_jwt_token and (self.user or self.password):
             raise Failure("`--auth-jwt-token` cannot be set together with `--user` or `--password`", BAD_ARGUMENTS)
         user, password = credentials(self.user, self.password, self.prompt)
         limit_s = self.command_timeout or (None if unlimited else COMMAND_TIMEOUT_S)
-        client = AsyncClient(
-            endpoints if endpoints is not None else self.all_endpoints(),
-            user=user,
-            password=password,
-            tls=self.tls(),
-            timeout_s=limit_s,
-            channel=self.channel(),
-        )
-        if self.auth_jwt_token:
-            client.connection._token = self.auth_jwt_token  # without a user there is no new token to fetch
-        return client
+        parsed = parse_all(endpoints if endpoints is not None else self.all_endpoints())
+        return Connection(parsed, self.tls(), self.channel(), user, password, limit_s, self.auth_jwt_token or None)
+
+    def client(self, unlimited: bool = False) -> AsyncClient:
+        """A client on such a connection. Its modules take time to import, and few commands need them."""
+        from quorate.client.aio import client_of
+
+        return client_of(self.connection(unlimited=unlimited))
 
     def run(
         self,
-        work: Callable[[AsyncClient], Awaitable[T]],
+        work: Callable[[Connection], Awaitable[T]],
         endpoints: Sequence[str] | None = None,
         unlimited: bool = False,
     ) -> T:
-        """Run `work` with a client and return its result. Errors of the cluster become a Failure.
+        """Run `work` with a connection and return its result. Errors of the cluster become a Failure.
 
         With `unlimited`, only the wait for the first connection has a default limit.
         """
 
         async def connected() -> T:
-            async with self.client(endpoints, unlimited) as client:
-                await signed_in(client, self.dial_timeout + COMMAND_TIMEOUT_S)
+            async with self.connection(endpoints, unlimited) as connection:
+                await sign_in(connection, self.dial_timeout + COMMAND_TIMEOUT_S)
                 if unlimited:
-                    await client.connection.connect(time.monotonic() + (self.command_timeout or COMMAND_TIMEOUT_S))
-                return await work(client)
+                    await connection.connect(time.monotonic() + (self.command_timeout or COMMAND_TIMEOUT_S))
+                return await work(connection)
 
         return complete(connected())
 
-    def listing(self, work: Callable[[AsyncClient], Awaitable[T]]) -> T:
-        """As `run`, for a read whose answer may be long. Reads are retried, so they always need a limit."""
-        import asyncio
+    def call(
+        self, method: Method[Q, A], request: Q, endpoints: Sequence[str] | None = None, unlimited: bool = False
+    ) -> A:
+        """As `run`, for one call."""
+        return self.run(lambda connection: connection.call(method, request), endpoints, unlimited)
 
-        async def limited(client: AsyncClient) -> T:
-            try:
-                return await asyncio.wait_for(work(client), self.command_timeout or LISTING_S)
-            except TimeoutError as late:
-                raise Failure("context deadline exceeded") from late
-
-        return self.run(limited, unlimited=True)
+    def listing(self, method: Method[Q, A], request: Q) -> A:
+        """As `call`, for a read whose answer may be long. Reads are retried, so they always need a limit."""
+        limit_s = self.command_timeout or LISTING_S
+        return self.run(lambda connection: connection.call(method, request, limit_s), unlimited=True)
 
     def follow(self, work: Callable[[AsyncClient], Awaitable[T]]) -> T:
-        """As `run`, for a command that follows a cluster: it waits as long as the cluster is absent."""
+        """As `run`, for a command that follows a cluster with a client: it waits as long as the cluster is absent."""
 
         async def following() -> T:
             async with self.client(unlimited=True) as client:
-                await signed_in(client, self.dial_timeout + COMMAND_TIMEOUT_S)
+                await sign_in(client.connection, self.dial_timeout + COMMAND_TIMEOUT_S)
                 return await work(client)
 
         return complete(following())
 
 
-async def signed_in(client: AsyncClient, within_s: float = COMMAND_TIMEOUT_S) -> None:
+async def sign_in(connection: Connection, within_s: float = COMMAND_TIMEOUT_S) -> None:
     """Sign in before the first call, because a failed sign-in has its own exit status and time limit."""
     from quorate.client.errors import EtcdError
 
     try:
-        await client.connection.sign_in(time.monotonic() + within_s)
+        await connection.sign_in(time.monotonic() + within_s)
     except EtcdError as error:
         raise Failure(error.text, failures.BAD_CONNECTION) from error
 

@@ -1,5 +1,6 @@
 """Starts `quoratectl` and `quorateutl`: signals and the encoding are settled before the slow imports."""
 
+import gc
 import io
 import os
 import signal
@@ -8,13 +9,19 @@ import sys
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.node.process.default_signals import end_on_signals
 
+OBJECTS_PER_COLLECTION = 100_000  # more than the imports create, so that a short command never collects
+
 
 def quoratectl() -> None:
     """Run a command for a cluster and exit with its status."""
     _prepare()
+    gc.set_threshold(OBJECTS_PER_COLLECTION)
     from quorate.ctl.quoratectl import main
 
-    main()
+    try:
+        main()
+    finally:
+        gc.freeze()  # the exit need not search all modules for garbage
 
 
 def quorateutl() -> None:

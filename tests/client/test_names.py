@@ -1,6 +1,8 @@
 """Names that release 0.1.0 had in submodules of quorate.client can still be imported from there."""
 
 import importlib
+import subprocess
+import sys
 
 import grpc
 import pytest
@@ -36,3 +38,8 @@ def test_tls_files_still_make_credentials_for_grpcio():
 def test_name_of_the_first_release_is_in_its_old_module(name):
     module, attribute = name.split(".")
     assert hasattr(importlib.import_module(f"quorate.client.{module}"), attribute)
+
+
+def test_submodules_are_attributes_of_the_package_before_their_import():
+    check = "import quorate.client as c; c.txn.put, c.methods.PUT; assert 'Client' in dir(c) and not hasattr(c, 'no')"
+    subprocess.run([sys.executable, "-c", check], check=True)

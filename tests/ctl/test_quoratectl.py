@@ -223,6 +223,34 @@ def test_help_loads_no_command_and_no_grpc() -> None:
     assert ran.stderr.strip() == "[]"
 
 
+SHORT_COMMANDS = ("put k v", "get k", "del k", "lease grant 5", "member list", "endpoint status", "user list")
+NEEDED = {  # of packages that are slow to import as a whole
+    "quorate.client": {
+        *("attempts", "calls", "channel", "connection", "endpoints", "errors", "http2", "lease", "methods", "pool"),
+        *("ranges", "tls"),
+    },
+    "quorate.proto": {"auth_pb2", "kv_pb2", "rpc_pb2"},
+}
+
+
+@pytest.mark.parametrize("line", SHORT_COMMANDS)
+def test_a_short_command_imports_only_what_it_needs(line: str, tmp_path: Path) -> None:
+    """The imports are most of the time of such a command."""
+    check = (
+        "import atexit, sys; before = set(sys.modules); atexit.register(lambda: print(*set(sys.modules) - before))\n"
+        "from quorate.ctl.start import quoratectl; quoratectl()"
+    )
+    words = ["--endpoints", f"unix://{tmp_path}/absent", "--command-timeout", "1ms", *line.split()]
+    ran = subprocess.run([sys.executable, "-c", check, *words], capture_output=True, text=True, env=_environment())
+    assert "context deadline exceeded" in ran.stderr
+    loaded = set(ran.stdout.split())
+    libraries = {name.partition(".")[0] for name in loaded} - sys.stdlib_module_names
+    assert libraries == {"click", "google", "hpack", "quorate"}
+    for package, needed in NEEDED.items():
+        assert {name.removeprefix(f"{package}.") for name in loaded if name.startswith(f"{package}.")} <= needed
+    assert len(loaded & {place.partition(":")[0] for place, _ in quoratectl.COMMANDS.values()}) == 1
+
+
 def _environment() -> dict[str, str]:
     return os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
 

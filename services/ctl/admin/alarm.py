@@ -3,7 +3,7 @@
 import click
 
 from quorate.client import methods
-from quorate.client.aio import AsyncClient
+from quorate.client.connection import Connection
 from quorate.ctl.commands import Group, command
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.settings import Settings
@@ -21,7 +21,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     if words:
         raise bad_arguments("alarm list command accepts no arguments")
     printer = settings.printer()
-    printer.alarms(settings.run(lambda client: client.call(methods.ALARM, rpc.AlarmRequest())))
+    printer.alarms(settings.call(methods.ALARM, rpc.AlarmRequest()))
 
 
 @command("")
@@ -33,11 +33,11 @@ def disarm(settings: Settings, words: tuple[str, ...]) -> None:
     printer.alarms(settings.run(_disarm_all))
 
 
-async def _disarm_all(client: AsyncClient) -> rpc.AlarmResponse:
+async def _disarm_all(connection: Connection) -> rpc.AlarmResponse:
     disarmed = rpc.AlarmResponse()
-    for found in (await client.call(methods.ALARM, rpc.AlarmRequest())).alarms:
+    for found in (await connection.call(methods.ALARM, rpc.AlarmRequest())).alarms:
         request = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=found.memberID, alarm=found.alarm)
-        disarmed.alarms.extend((await client.call(methods.ALARM, request)).alarms)
+        disarmed.alarms.extend((await connection.call(methods.ALARM, request)).alarms)
     return disarmed
 
 

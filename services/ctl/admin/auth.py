@@ -3,7 +3,7 @@
 import click
 
 from quorate.client import errors, methods
-from quorate.client.aio import AsyncClient
+from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.ctl.commands import Group, command
 from quorate.ctl.failures import bad_arguments
@@ -31,19 +31,19 @@ def enable(settings: Settings, words: tuple[str, ...]) -> None:
     printer.done("Authentication Enabled", settings.run(_enable))
 
 
-async def _enable(client: AsyncClient) -> rpc.AuthEnableResponse:
+async def _enable(connection: Connection) -> rpc.AuthEnableResponse:
     try:
-        return await client.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
+        return await connection.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
     except EtcdError as error:
         if error.text != ROOT_ROLE_MISSING:
             raise
     try:
-        await client.call(methods.ROLE_ADD, rpc.AuthRoleAddRequest(name="root"))
+        await connection.call(methods.ROLE_ADD, rpc.AuthRoleAddRequest(name="root"))
     except EtcdError as error:
         if error.text != errors.ROLE_EXISTS_TEXT:
             raise
-    await client.call(methods.USER_GRANT_ROLE, rpc.AuthUserGrantRoleRequest(user="root", role="root"))
-    return await client.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
+    await connection.call(methods.USER_GRANT_ROLE, rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+    return await connection.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
 
 
 @command("")
@@ -51,7 +51,7 @@ def disable(settings: Settings, words: tuple[str, ...]) -> None:
     """Let everybody in."""
     _no_words(words, "disable")
     printer = settings.printer()
-    answer = settings.run(lambda client: client.call(methods.AUTH_DISABLE, rpc.AuthDisableRequest()))
+    answer = settings.call(methods.AUTH_DISABLE, rpc.AuthDisableRequest())
     printer.done("Authentication Disabled", answer)
 
 
@@ -60,7 +60,7 @@ def status(settings: Settings, words: tuple[str, ...]) -> None:
     """Tell whether users are checked."""
     _no_words(words, "status")
     printer = settings.printer()
-    printer.auth_status(settings.run(lambda client: client.call(methods.AUTH_STATUS, rpc.AuthStatusRequest())))
+    printer.auth_status(settings.call(methods.AUTH_STATUS, rpc.AuthStatusRequest()))
 
 
 for one in (enable, disable, status):

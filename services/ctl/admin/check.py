@@ -11,7 +11,7 @@ from typing import Final
 import click
 
 from quorate.client import methods
-from quorate.client.aio import AsyncClient
+from quorate.client.aio import AsyncClient, client_of
 from quorate.ctl import go_text
 from quorate.ctl.commands import PROGRAM, Group, command
 from quorate.ctl.failures import BAD_FEATURE, ERROR, INVALID_INPUT, Failure
@@ -106,7 +106,9 @@ def perf(
     """Write for a minute and judge throughput and response times."""
     per_second, workers = _load(PERF_LOADS, load)
     passed = settings.run(
-        lambda client: measure(client, prefix, per_second, workers, DURATION_S, auto_compact, auto_defrag),
+        lambda connection: measure(
+            client_of(connection), prefix, per_second, workers, DURATION_S, auto_compact, auto_defrag
+        ),
         unlimited=True,
     )
     if not passed:
@@ -160,7 +162,7 @@ def datascale(
     count, workers = _load(SCALE_LOADS, load)
     endpoint = settings.all_endpoints()[0]
     settings.run(
-        lambda client: weigh(client, endpoint, prefix, count, workers, auto_compact, auto_defrag),
+        lambda connection: weigh(client_of(connection), endpoint, prefix, count, workers, auto_compact, auto_defrag),
         [endpoint],
         unlimited=True,
     )

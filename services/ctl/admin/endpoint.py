@@ -9,14 +9,14 @@ from typing import Final, TypeVar
 import click
 
 from quorate.client import methods
-from quorate.client.aio import AsyncClient
+from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.ctl import go_text
 from quorate.ctl.commands import Group, command
 from quorate.ctl.failures import ERROR, Failure
 from quorate.ctl.flags import Switch, number
 from quorate.ctl.output.printers import EndpointHash, EndpointHealth, EndpointStatus, name_of
-from quorate.ctl.settings import Settings, complete, signed_in
+from quorate.ctl.settings import Settings, complete, sign_in
 from quorate.proto import rpc_pb2 as rpc
 
 T = TypeVar("T")
@@ -34,18 +34,18 @@ def endpoints_of(settings: Settings, cluster: bool) -> Sequence[str]:
     if not cluster:
         return settings.all_endpoints()
     try:
-        answer = settings.run(lambda client: client.call(methods.MEMBER_LIST, rpc.MemberListRequest(linearizable=True)))
+        answer = settings.call(methods.MEMBER_LIST, rpc.MemberListRequest(linearizable=True))
     except Failure as failure:
         raise Failure(f"failed to fetch endpoints from etcd cluster member list: {failure.text}") from failure
     return [url for member in answer.members for url in member.clientURLs]
 
 
-def each(settings: Settings, endpoints: Sequence[str], ask: Callable[[str, AsyncClient], Awaitable[T]]) -> list[T]:
+def each(settings: Settings, endpoints: Sequence[str], ask: Callable[[str, Connection], Awaitable[T]]) -> list[T]:
     """Call `ask` for all endpoints at once and return the results. `ask` must catch EtcdError itself."""
 
     async def one(endpoint: str) -> T:
-        async with settings.client([endpoint]) as client:
-            return await ask(endpoint, client)
+        async with settings.connection([endpoint]) as connection:
+            return await ask(endpoint, connection)
 
     async def together() -> list[T]:
         return list(await asyncio.gather(*(one(endpoint) for endpoint in endpoints)))
@@ -64,17 +64,17 @@ def health(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
         raise Failure("unhealthy cluster")
 
 
-async def _health(endpoint: str, client: AsyncClient) -> EndpointHealth:
+async def _health(endpoint: str, connection: Connection) -> EndpointHealth:
     started = time.monotonic()
     error = ""
     try:
-        await client.get("health")
+        await connection.call(methods.RANGE, rpc.RangeRequest(key=b"health"))
     except EtcdError as failed:
         error = "" if failed.text == DENIED else failed.text
     took = go_text.duration(time.monotonic() - started)
     if not error:
         try:
-            alarms = (await client.call(methods.ALARM, rpc.AlarmRequest())).alarms
+            alarms = (await connection.call(methods.ALARM, rpc.AlarmRequest())).alarms
             if alarms:
                 error = "Active Alarm(s): " + "".join(f"{name_of(rpc.AlarmType, one.alarm)} " for one in alarms)
         except EtcdError as failed:
@@ -102,10 +102,10 @@ def status(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
     leader, is learner, raft term, raft index, raft applied index, errors, downgrade target version, downgrade enabled.
     """
 
-    async def ask(endpoint: str, client: AsyncClient) -> tuple[str, rpc.StatusResponse | EtcdError]:
+    async def ask(endpoint: str, connection: Connection) -> tuple[str, rpc.StatusResponse | EtcdError]:
         try:
-            await signed_in(client)
-            return endpoint, await client.call(methods.STATUS, rpc.StatusRequest())
+            await sign_in(connection)
+            return endpoint, await connection.call(methods.STATUS, rpc.StatusRequest())
         except EtcdError as error:
             return endpoint, error
 
@@ -120,10 +120,10 @@ def status(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
 def hashkv(settings: Settings, words: tuple[str, ...], cluster: bool, rev: int) -> None:
     """Print the checksum of each endpoint's keys and their history."""
 
-    async def ask(endpoint: str, client: AsyncClient) -> tuple[str, rpc.HashKVResponse | EtcdError]:
+    async def ask(endpoint: str, connection: Connection) -> tuple[str, rpc.HashKVResponse | EtcdError]:
         try:
-            await signed_in(client)
-            return endpoint, await client.call(methods.HASH_KV, rpc.HashKVRequest(revision=rev))
+            await sign_in(connection)
+            return endpoint, await connection.call(methods.HASH_KV, rpc.HashKVRequest(revision=rev))
         except EtcdError as error:
             return endpoint, error
 

@@ -15,7 +15,7 @@ from quorate.ctl.commands import PROGRAM, Group, command
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.output.printers import line
-from quorate.ctl.settings import Settings, complete, signed_in
+from quorate.ctl.settings import Settings, complete, sign_in
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.rpc_pb2 import DowngradeRequest
 
@@ -31,7 +31,7 @@ def compaction(settings: Settings, words: tuple[str, ...], physical: bool) -> No
         revision = go_text.parse_int(words[0])
     except ValueError as error:
         raise Failure(str(error)) from None
-    settings.run(lambda client: client.compact(revision, physical), unlimited=physical)
+    settings.call(methods.COMPACT, rpc.CompactionRequest(revision=revision, physical=physical), unlimited=physical)
     line(f"compacted revision {revision}")
 
 
@@ -48,9 +48,7 @@ def defrag(settings: Settings, words: tuple[str, ...], cluster: bool, data_dir: 
     for endpoint in endpoints_of(settings, cluster):
         started = time.monotonic()
         try:
-            settings.run(
-                lambda client: client.call(methods.DEFRAGMENT, rpc.DefragmentRequest()), [endpoint], unlimited=True
-            )
+            settings.call(methods.DEFRAGMENT, rpc.DefragmentRequest(), [endpoint], unlimited=True)
             line(f"Finished defragmenting etcd member[{endpoint}]. took {go_text.duration(time.monotonic() - started)}")
         except Failure as failure:
             took = go_text.duration(time.monotonic() - started)
@@ -76,17 +74,17 @@ def move_leader(settings: Settings, words: tuple[str, ...]) -> None:
     printer = settings.printer()
     leader, endpoint = complete(_leader(settings))
     request = rpc.MoveLeaderRequest(targetID=target)
-    answer = settings.run(lambda client: client.call(methods.MOVE_LEADER, request), [endpoint])
+    answer = settings.call(methods.MOVE_LEADER, request, [endpoint])
     printer.move_leader(leader, target, answer)
 
 
 async def _leader(settings: Settings) -> tuple[int, str]:
     endpoints = settings.all_endpoints()
     for endpoint in endpoints:
-        async with settings.client([endpoint]) as client:
-            await signed_in(client)
+        async with settings.connection([endpoint]) as connection:
+            await sign_in(connection)
             try:
-                found = await client.call(methods.STATUS, rpc.StatusRequest())
+                found = await connection.call(methods.STATUS, rpc.StatusRequest())
             except EtcdError as error:
                 raise Failure(error.text) from error
             if found.leader == found.header.member_id:
@@ -109,7 +107,7 @@ def _run_downgrade(
             raise bad_arguments("too many arguments")
     printer = settings.printer()
     request = DowngradeRequest(action=action, version=words[0] if words else "")
-    answer = settings.run(lambda client: client.call(methods.DOWNGRADE, request))
+    answer = settings.call(methods.DOWNGRADE, request)
     printer.done(f"Downgrade {what} success, cluster version {answer.version}", answer)
 
 

@@ -6,7 +6,7 @@ import click
 from google.protobuf.message import Message
 
 from quorate.client import methods
-from quorate.client.aio import AsyncClient
+from quorate.client.connection import Connection
 from quorate.client.methods import Method
 from quorate.ctl import go_text
 from quorate.ctl.commands import Group, command
@@ -42,7 +42,7 @@ def list_(settings: Settings, words: tuple[str, ...], consistency: str) -> None:
         raise Failure(f"unknown consistency flag {go_text.quote(consistency.encode())}", ERROR)
     request = rpc.MemberListRequest(linearizable=consistency == "l")
     printer = settings.printer()
-    printer.members(settings.run(lambda client: client.call(methods.MEMBER_LIST, request)))
+    printer.members(settings.call(methods.MEMBER_LIST, request))
 
 
 def _peer_urls(given: str) -> list[str]:
@@ -69,9 +69,9 @@ def add(settings: Settings, words: tuple[str, ...], peer_urls: str, learner: boo
     request = rpc.MemberAddRequest(peerURLs=_peer_urls(peer_urls), isLearner=learner)
     printer = settings.printer()
 
-    async def work(client: AsyncClient) -> rpc.MemberAddResponse:
-        answer = await client.call(methods.MEMBER_ADD, request)
-        listed = await client.call(methods.MEMBER_LIST, rpc.MemberListRequest(linearizable=True))
+    async def work(connection: Connection) -> rpc.MemberAddResponse:
+        answer = await connection.call(methods.MEMBER_ADD, request)
+        listed = await connection.call(methods.MEMBER_LIST, rpc.MemberListRequest(linearizable=True))
         del answer.members[:]
         answer.members.extend(listed.members)
         return answer
@@ -95,7 +95,7 @@ def _advise(name: str, answer: rpc.MemberAddResponse) -> None:
 
 def _change(settings: Settings, method: Method[Q, Any], request: Q, done: str, identity: int) -> None:
     printer = settings.printer()
-    printer.member_change(done, identity, settings.run(lambda client: client.call(method, request)))
+    printer.member_change(done, identity, settings.call(method, request))
 
 
 @command("<member id>")

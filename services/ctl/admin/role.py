@@ -47,7 +47,7 @@ def add(settings: Settings, words: tuple[str, ...]) -> None:
     name = _name(words, "add")
     printer = settings.printer()
     request = rpc.AuthRoleAddRequest(name=name)
-    printer.done(f"Role {name} created", settings.run(lambda client: client.call(methods.ROLE_ADD, request)))
+    printer.done(f"Role {name} created", settings.call(methods.ROLE_ADD, request))
 
 
 @command("<role>")
@@ -56,7 +56,7 @@ def delete(settings: Settings, words: tuple[str, ...]) -> None:
     name = _name(words, "delete")
     printer = settings.printer()
     request = rpc.AuthRoleDeleteRequest(role=name)
-    printer.done(f"Role {name} deleted", settings.run(lambda client: client.call(methods.ROLE_DELETE, request)))
+    printer.done(f"Role {name} deleted", settings.call(methods.ROLE_DELETE, request))
 
 
 @command("<role>")
@@ -65,7 +65,7 @@ def get(settings: Settings, words: tuple[str, ...]) -> None:
     name = _name(words, "get")
     printer = settings.printer()
     request = rpc.AuthRoleGetRequest(role=name)
-    printer.role_get(name, settings.run(lambda client: client.call(methods.ROLE_GET, request)))
+    printer.role_get(name, settings.call(methods.ROLE_GET, request))
 
 
 @command("", name="list")
@@ -74,7 +74,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     if words:
         raise bad_arguments("role list command requires no arguments")
     printer = settings.printer()
-    answer = settings.listing(lambda client: client.call(methods.ROLE_LIST, rpc.AuthRoleListRequest()))
+    answer = settings.listing(methods.ROLE_LIST, rpc.AuthRoleListRequest())
     printer.names(answer.roles, answer)
 
 
@@ -94,7 +94,7 @@ def grant_permission(settings: Settings, words: tuple[str, ...], prefix: bool, f
     permission = Permission(permType=Permission.Type.Value(kind), key=key, range_end=range_end)
     printer = settings.printer()
     request = rpc.AuthRoleGrantPermissionRequest(name=name, perm=permission)
-    answer = settings.run(lambda client: client.call(methods.ROLE_GRANT_PERMISSION, request))
+    answer = settings.call(methods.ROLE_GRANT_PERMISSION, request)
     printer.done(f"Role {name} updated", answer)
 
 
@@ -111,7 +111,7 @@ def revoke_permission(settings: Settings, words: tuple[str, ...], prefix: bool, 
     key, range_end = _interval(words[1:], prefix, from_key)
     printer = settings.printer()
     request = rpc.AuthRoleRevokePermissionRequest(role=name, key=key, range_end=range_end)
-    answer = settings.run(lambda client: client.call(methods.ROLE_REVOKE_PERMISSION, request))
+    answer = settings.call(methods.ROLE_REVOKE_PERMISSION, request)
     printer.done(f"Permission of {_shown(key, range_end)} is revoked from role {name}", answer)
 
 

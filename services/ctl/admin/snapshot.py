@@ -12,7 +12,7 @@ from typing import BinaryIO, Final
 import click
 
 from quorate.client import methods
-from quorate.client.aio import AsyncClient
+from quorate.client.connection import Connection
 from quorate.ctl.commands import PROGRAM, Group, command
 from quorate.ctl.failures import INTERRUPTED, Failure, bad_arguments
 from quorate.ctl.output.printers import line
@@ -51,7 +51,7 @@ def save(settings: Settings, words: tuple[str, ...]) -> None:
         raise Failure(f"could not open {part} (open {part}: {_reason(error)})", INTERRUPTED) from error
     try:
         with file:
-            version = settings.run(lambda client: _download(client, file, settings.command_timeout))
+            version = settings.run(lambda connection: _download(connection, file, settings.command_timeout))
         Path(part).rename(words[0])
         with suppress(OSError):  # some file systems cannot sync a directory
             sync_directory(Path(part).absolute().parent)
@@ -78,7 +78,7 @@ def _save_into(settings: Settings, name: str) -> None:
     """Write the image to a stream. Other output goes to standard error if the stream is standard output."""
     try:
         with Path(name).open("wb") as stream:
-            version = settings.run(lambda client: _download(client, stream, settings.command_timeout))
+            version = settings.run(lambda connection: _download(connection, stream, settings.command_timeout))
     except OSError as error:
         raise Failure(f"could not open {name} (open {name}: {_reason(error)})", INTERRUPTED) from error
     except Failure as failure:
@@ -97,12 +97,10 @@ def _reason(error: OSError) -> str:
     return (error.strerror or str(error)).lower()
 
 
-async def _download(client: AsyncClient, file: BinaryIO, timeout_s: float | None) -> str:
+async def _download(connection: Connection, file: BinaryIO, timeout_s: float | None) -> str:
     version, size = "", 0
     digest, tail = hashlib.sha256(), b""
-    stream = await client.connection.download(
-        methods.SNAPSHOT_PATH, b"", rpc.SnapshotResponse.FromString, timeout_s=timeout_s
-    )
+    stream = await connection.download(methods.SNAPSHOT_PATH, b"", rpc.SnapshotResponse.FromString, timeout_s=timeout_s)
     try:
         async for part in stream:
             version = part.version or version

@@ -6,7 +6,7 @@ import sys
 import click
 
 from quorate.client import methods
-from quorate.client.aio import AsyncClient
+from quorate.client.connection import Connection
 from quorate.ctl.commands import Group, command
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
@@ -64,7 +64,7 @@ def add(
                 password = new_password(name, interactive)
     printer = settings.printer()
     request = rpc.AuthUserAddRequest(name=name, password=password, options=UserAddOptions(no_password=no_password))
-    printer.done(f"User {name} created", settings.run(lambda client: client.call(methods.USER_ADD, request)))
+    printer.done(f"User {name} created", settings.call(methods.USER_ADD, request))
 
 
 @command("<name>")
@@ -73,7 +73,7 @@ def delete(settings: Settings, words: tuple[str, ...]) -> None:
     name = _name(words, "delete")
     printer = settings.printer()
     request = rpc.AuthUserDeleteRequest(name=name)
-    printer.done(f"User {name} deleted", settings.run(lambda client: client.call(methods.USER_DELETE, request)))
+    printer.done(f"User {name} deleted", settings.call(methods.USER_DELETE, request))
 
 
 @command("<name>", Switch("--detail", help="Show permissions of roles granted to the user"))
@@ -83,9 +83,9 @@ def get(settings: Settings, words: tuple[str, ...], detail: bool) -> None:
     printer = settings.printer()
     if not detail:
         request = rpc.AuthUserGetRequest(name=name)
-        printer.user_get(name, settings.run(lambda client: client.call(methods.USER_GET, request)))
+        printer.user_get(name, settings.call(methods.USER_GET, request))
         return
-    roles = settings.run(lambda client: _roles(client, name))
+    roles = settings.run(lambda connection: _roles(connection, name))
     if not isinstance(printer, Simple):
         raise printer.unsupported()
     line(f"User: {name}")
@@ -94,9 +94,9 @@ def get(settings: Settings, words: tuple[str, ...], detail: bool) -> None:
         printer.role_get(role, answer)
 
 
-async def _roles(client: AsyncClient, name: str) -> list[tuple[str, rpc.AuthRoleGetResponse]]:
-    found = await client.call(methods.USER_GET, rpc.AuthUserGetRequest(name=name))
-    return [(role, await client.call(methods.ROLE_GET, rpc.AuthRoleGetRequest(role=role))) for role in found.roles]
+async def _roles(connection: Connection, name: str) -> list[tuple[str, rpc.AuthRoleGetResponse]]:
+    found = await connection.call(methods.USER_GET, rpc.AuthUserGetRequest(name=name))
+    return [(role, await connection.call(methods.ROLE_GET, rpc.AuthRoleGetRequest(role=role))) for role in found.roles]
 
 
 @command("", name="list")
@@ -105,7 +105,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     if words:
         raise bad_arguments("user list command requires no arguments")
     printer = settings.printer()
-    answer = settings.listing(lambda client: client.call(methods.USER_LIST, rpc.AuthUserListRequest()))
+    answer = settings.listing(methods.USER_LIST, rpc.AuthUserListRequest())
     printer.names(answer.users, answer)
 
 
@@ -116,7 +116,7 @@ def passwd(settings: Settings, words: tuple[str, ...], interactive: bool) -> Non
     password = new_password(name, interactive)
     printer = settings.printer()
     request = rpc.AuthUserChangePasswordRequest(name=name, password=password)
-    printer.done("Password updated", settings.run(lambda client: client.call(methods.USER_CHANGE_PASSWORD, request)))
+    printer.done("Password updated", settings.call(methods.USER_CHANGE_PASSWORD, request))
 
 
 @command("<name> <role>")
@@ -127,7 +127,7 @@ def grant_role(settings: Settings, words: tuple[str, ...]) -> None:
     name, role = words
     printer = settings.printer()
     request = rpc.AuthUserGrantRoleRequest(user=name, role=role)
-    answer = settings.run(lambda client: client.call(methods.USER_GRANT_ROLE, request))
+    answer = settings.call(methods.USER_GRANT_ROLE, request)
     printer.done(f"Role {role} is granted to user {name}", answer)
 
 
@@ -139,7 +139,7 @@ def revoke_role(settings: Settings, words: tuple[str, ...]) -> None:
     name, role = words
     printer = settings.printer()
     request = rpc.AuthUserRevokeRoleRequest(name=name, role=role)
-    answer = settings.run(lambda client: client.call(methods.USER_REVOKE_ROLE, request))
+    answer = settings.call(methods.USER_REVOKE_ROLE, request)
     printer.done(f"Role {role} is revoked from user {name}", answer)
 
 

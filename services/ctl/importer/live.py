@@ -21,7 +21,7 @@ from quorate.ctl.importer import progress, progress_mark, users_and_roles
 from quorate.ctl.importer.keys import FIRST_KEY, Keys
 from quorate.ctl.importer.leases import Leases
 from quorate.ctl.importer.progress_mark import Destination, Mark, Phase, Side, anew
-from quorate.ctl.settings import Settings, ask_password, signed_in
+from quorate.ctl.settings import Settings, ask_password, sign_in
 from quorate.proto import rpc_pb2 as rpc
 
 
@@ -168,6 +168,6 @@ class Import:
 async def run(source: Settings, destination: Settings, wishes: Wishes) -> None:
     """Sign in to both clusters and import; Failure if one of them rejects a request."""
     async with source.client() as reading, destination.client() as writing:
-        await signed_in(reading)
-        await signed_in(writing)
+        await sign_in(reading.connection)
+        await sign_in(writing.connection)
         await Import(Side("source", reading), Destination(writing), wishes).run()

@@ -25,7 +25,7 @@ def put(
     """
     request = put_request(words, lease, prev_kv, ignore_value, ignore_lease)
     printer = settings.printer()
-    printer.put(settings.run(lambda client: client.call(methods.PUT, request)))
+    printer.put(settings.call(methods.PUT, request))
 
 
 @command(
@@ -53,9 +53,9 @@ def get(settings: Settings, words: tuple[str, ...], print_value_only: bool, stre
     if stream:
         from quorate.ctl.keys.range_stream import collect
 
-        answer = settings.run(lambda client: collect(client, request, settings.command_timeout))
+        answer = settings.run(lambda connection: collect(connection, request, settings.command_timeout))
     else:
-        answer = settings.run(lambda client: client.call(methods.RANGE, request))
+        answer = settings.call(methods.RANGE, request)
     if request.count_only and settings.write_out != "fields":
         raise Failure("--count-only is only for `--write-out=fields`", BAD_ARGUMENTS)
     if print_value_only:
@@ -77,4 +77,4 @@ def delete(settings: Settings, words: tuple[str, ...], **flags: bool) -> None:
     """Remove a key or the range of keys [key, range_end)."""
     request = delete_request(words, **flags)
     printer = settings.printer()
-    printer.delete(settings.run(lambda client: client.call(methods.DELETE_RANGE, request)))
+    printer.delete(settings.call(methods.DELETE_RANGE, request))

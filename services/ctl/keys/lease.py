@@ -8,9 +8,9 @@ from typing import Final
 import click
 
 from quorate.client import methods
-from quorate.client.aio import AsyncClient
+from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError, LeaseExpiredError
-from quorate.client.lease import KeepAlive
+from quorate.client.lease import renew
 from quorate.ctl import go_text
 from quorate.ctl.commands import Group, command
 from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
@@ -47,7 +47,7 @@ def grant(settings: Settings, words: tuple[str, ...]) -> None:
     printer = settings.printer()
     request = rpc.LeaseGrantRequest(TTL=ttl_s)
     with _trying("failed to grant lease"):
-        answer = settings.run(lambda client: client.call(methods.LEASE_GRANT, request))
+        answer = settings.call(methods.LEASE_GRANT, request)
     printer.grant(answer)
 
 
@@ -69,7 +69,7 @@ def revoke(settings: Settings, words: tuple[str, ...]) -> None:
     identity = lease_id(words[0])
     printer = settings.printer()
     with _trying("failed to revoke lease"):
-        answer = settings.run(lambda client: client.revoke(identity))
+        answer = settings.call(methods.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=identity))
     printer.revoke(identity, answer)
 
 
@@ -80,7 +80,7 @@ def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
         raise bad_arguments("lease timetolive command needs lease ID as argument")
     identity = lease_id(words[0])
     printer = settings.printer()
-    answer = settings.listing(lambda client: client.time_to_live(identity, keys))
+    answer = settings.listing(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=identity, keys=keys))
     printer.time_to_live(answer, keys)
 
 
@@ -88,7 +88,7 @@ def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all leases."""
     printer = settings.printer()
-    printer.leases(settings.listing(lambda client: client.call(methods.LEASE_LEASES, rpc.LeaseLeasesRequest())))
+    printer.leases(settings.listing(methods.LEASE_LEASES, rpc.LeaseLeasesRequest()))
 
 
 @command("<lease id>", Switch("--once", help="Resets the keep-alive time to its original value and exits immediately"))
@@ -100,18 +100,17 @@ def keep_alive(settings: Settings, words: tuple[str, ...], once: bool) -> None:
     printer = settings.printer()
     if once:
         try:
-            printer.keep_alive(settings.run(lambda client: client.renew(identity)))
+            printer.keep_alive(settings.run(lambda connection: renew(connection, identity)))
         except Failure as failure:
             raise Failure(failure.text, BAD_CONNECTION) from failure
     else:
-        settings.follow(lambda client: _renew(client, identity, printer))
+        settings.follow(lambda client: _renew(client.connection, identity, printer))
 
 
-async def _renew(client: AsyncClient, identity: int, printer: Printer) -> None:
-    stream = KeepAlive(client.connection, identity)
+async def _renew(connection: Connection, identity: int, printer: Printer) -> None:
     while True:
         try:
-            answer = await stream.renew()
+            answer = await renew(connection, identity)
         except LeaseExpiredError:
             if printer.is_simple:
                 line(f"lease {identity:016x} expired or revoked.")

@@ -14,7 +14,7 @@ from quorate.ctl.commands import command
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.flags import Switch, number, text
 from quorate.ctl.output.printers import line
-from quorate.ctl.settings import Settings, complete, signed_in
+from quorate.ctl.settings import Settings, complete, sign_in
 from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proto.rpc_pb2 import RequestOp
 
@@ -80,8 +80,8 @@ def make_mirror(
 
     async def work() -> None:
         async with settings.client(unlimited=True) as source, destination.client(unlimited=True) as copy:
-            await signed_in(source)
-            await signed_in(copy)
+            await sign_in(source.connection)
+            await sign_in(copy.connection)
             mirror = Mirror(source, copy, os.fsencode(prefix), os.fsencode(target), max_txn_ops)
             telling = asyncio.create_task(mirror.tell())
             try:

@@ -57,7 +57,7 @@ def txn(settings: Settings, words: tuple[str, ...], interactive: bool) -> None:
         failure=[operation(text) for text in part("failure requests (get, put, del):")],
     )
     printer = settings.printer()
-    printer.txn(settings.run(lambda client: client.call(methods.TXN, request), unlimited=True))
+    printer.txn(settings.call(methods.TXN, request, unlimited=True))
 
 
 def _lines() -> list[str]:
