@@ -8,11 +8,12 @@ import pytest
 import yaml
 
 from quorate.api.calls import ring, watches
+from quorate.api.concurrency import recipes
 from quorate.api.http import asgi
 from quorate.api.http2.limits import Limits, Strain
 from quorate.api.port import grpc as grpc_connection
 from quorate.api.port import http1, listener
-from quorate.api.v3rpc import recipes, watch, watch_stream
+from quorate.api.v3rpc import watch, watch_stream
 from quorate.ctl import quoratectl, quorateutl
 from quorate.node.launch import PROXIES
 from quorate.node.settings import sources, validation

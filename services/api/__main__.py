@@ -9,7 +9,7 @@ from typing import Final
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.api import assembly
 from quorate.api.calls.dispatch import Calls
-from quorate.api.calls.joining import wait_joined
+from quorate.api.calls.readiness import wait_joined
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics import tracing
 from quorate.api.port.listener import Listener, ListenSocket

@@ -10,39 +10,36 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from quorate.api.calls.counters import Outcomes
 from quorate.api.calls.dispatch import CallLimits, Calls
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.passwords import Passwords
-from quorate.api.calls.quota import Quota
-from quorate.api.calls.recording import Recording
+from quorate.api.calls.node_view import Report
 from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
-from quorate.api.calls.this_node import ThisNode
-from quorate.api.calls.token_settings import parse_auth_token
+from quorate.api.calls.stamps import Recording
+from quorate.api.calls.this_node import Fellows, ThisNode
 from quorate.api.calls.watches import Watches
-from quorate.api.http.asgi import App
+from quorate.api.concurrency.election import Election
+from quorate.api.concurrency.lock import Lock
+from quorate.api.concurrency.recipes import Recipes
+from quorate.api.credentials.passwords import Passwords
+from quorate.api.credentials.token_settings import parse_auth_token
+from quorate.api.http.asgi import App, OnDemand
 from quorate.api.http.front import Front, MetricsFront
-from quorate.api.http.gateway import Gateway
-from quorate.api.http.node_view import Report
-from quorate.api.http.on_demand import OnDemand
+from quorate.api.http.gateway.application import Gateway
 from quorate.api.http.probes import Probes
 from quorate.api.http2.limits import Limits
 from quorate.api.metrics.activity import Sampler
-from quorate.api.metrics.fellows import Fellows
-from quorate.api.metrics.tally import Outcomes
-from quorate.api.metrics.tally_publisher import Publisher
 from quorate.api.port.grpc import GrpcServer
 from quorate.api.port.listener import HttpServer, Kind, Listener, ListenSocket, open_sockets
 from quorate.api.port.tls import TlsPort
 from quorate.api.v3rpc.auth import Auth
 from quorate.api.v3rpc.cluster import Cluster
-from quorate.api.v3rpc.election import Election
 from quorate.api.v3rpc.health import Health
 from quorate.api.v3rpc.kv import KV
 from quorate.api.v3rpc.lease import Lease, LeaseIds
-from quorate.api.v3rpc.lock import Lock
 from quorate.api.v3rpc.maintenance import Maintenance
-from quorate.api.v3rpc.recipes import Recipes
+from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.watch import Watch
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET, LEDGER_FILE
@@ -57,7 +54,7 @@ from quorate.wire.messages import Part
 from quorate.wire.versions import ETCD_VERSION
 
 if TYPE_CHECKING:
-    from quorate.api.calls.tokens import JsonWebTokens
+    from quorate.api.credentials.tokens import JsonWebTokens
     from quorate.api.metrics.exposition import Metrics
     from quorate.api.metrics.page import Ledger
     from quorate.node.tls.expiry import Expiry
@@ -108,7 +105,7 @@ def make_tokens(config: Config) -> JsonWebTokens | None:
         settings = parse_auth_token(config.auth_token)
         if settings is None:
             return None
-        from quorate.api.calls.tokens import JsonWebTokens
+        from quorate.api.credentials.tokens import JsonWebTokens
 
         return JsonWebTokens(settings)
     except OSError as error:
@@ -136,9 +133,10 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
 
     @cache
     def metrics() -> Metrics:
-        made = make_metrics(calls, server, watches, expiry, outcomes)
-        made.show_features(feature_states(config.feature_gates))
-        return made
+        from quorate.api.metrics.exposition import CallMetrics, Metrics, ProbeMetrics, WatchMetrics
+
+        collectors = CallMetrics(calls.tallies, server.traffic), ProbeMetrics(outcomes), WatchMetrics(watches)
+        return Metrics(feature_states(config.feature_gates), *collectors, *filter(None, [expiry]))
 
     outcomes = Outcomes()
     server = GrpcServer(calls, limits_of(config))
@@ -164,8 +162,8 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
         return await is_open(config, ring, calls)
 
     def make_pages() -> App:
-        from quorate.api.calls.exploring import Exploring
         from quorate.api.http.pages import make_pages
+        from quorate.api.http.rest.explorer import Exploring
         from quorate.api.http.rest.store import Services
 
         services = Services(
@@ -208,21 +206,6 @@ def names_of(config: Config) -> list[str]:
     """Host names under which clients know this member."""
     urls = (*config.advertise_client_urls, *config.listen_client_urls, *config.listen_client_http_urls)
     return [socket.gethostname(), *(urlsplit(url).hostname or "" for url in urls)]
-
-
-def make_metrics(
-    calls: Calls, server: GrpcServer, watches: Watches, expiry: Expiry | None, outcomes: Outcomes
-) -> Metrics:
-    """Create the metrics of this worker. They include events from before the first scrape."""
-    from quorate.api.metrics.exposition import Metrics
-    from quorate.api.metrics.watch_figures import WatchFigures
-
-    metrics = Metrics(outcomes)
-    metrics.before_text = Publisher(metrics, calls.tallies, server).publish
-    metrics.registry.register(WatchFigures(watches))
-    if expiry is not None:
-        metrics.registry.register(expiry)
-    return metrics
 
 
 def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) -> Callable[[], Awaitable[str]]:

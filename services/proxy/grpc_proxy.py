@@ -18,7 +18,7 @@ from uvicorn.config import Config as PagesConfig
 from uvicorn.server import ServerState
 
 from quorate.api.http.front import Front as Site
-from quorate.api.http.gateway import Gateway
+from quorate.api.http.gateway.application import Gateway
 from quorate.client.endpoints import ChannelOptions
 from quorate.client.methods import MEMBER_LIST
 from quorate.client.tls import RenewedContext

@@ -9,13 +9,13 @@ from fastapi import FastAPI
 
 from harness.fakes.calls import FakeCalls
 from harness.fakes.node_view import FakeNode
-from quorate.api.http.node_view import Report
+from quorate.api.calls.counters import Outcomes, Tally, Traffic
+from quorate.api.calls.node_view import Report
 from quorate.api.http.pages import make_pages
 from quorate.api.http.probes import Probes
 from quorate.api.http.rest.store import Services
-from quorate.api.metrics.exposition import Metrics
+from quorate.api.metrics.exposition import CallMetrics, Metrics, ProbeMetrics
 from quorate.api.metrics.page import merge
-from quorate.api.metrics.tally import Outcomes
 from tests.api.exchange import request
 
 VALUE_BYTES_MAX = 1000
@@ -27,13 +27,14 @@ class Pages:
 
     calls: FakeCalls = field(default_factory=FakeCalls)
     node: FakeNode = field(default_factory=FakeNode)
+    tallies: dict[str, Tally] = field(default_factory=dict)
     metrics: Metrics = field(init=False)
     app: FastAPI = field(init=False)
 
     def __post_init__(self) -> None:
         self.app = make_pages(Services(self.calls, self.node, VALUE_BYTES_MAX))
         outcomes = Outcomes()
-        self.metrics = Metrics(outcomes)
+        self.metrics = Metrics({}, CallMetrics(self.tallies, Traffic()), ProbeMetrics(outcomes))
         self._probes = Probes(self.node, outcomes, self._scrape, self.app)
 
     async def _scrape(self) -> str:

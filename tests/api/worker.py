@@ -18,9 +18,11 @@ from harness.fakes.ring import FakeRing
 from quorate.api import assembly
 from quorate.api.calls.dispatch import CallLimits, Calls
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.passwords import Passwords
-from quorate.api.calls.quota import Quota
 from quorate.api.calls.ring import Ring
+from quorate.api.concurrency.election import Election
+from quorate.api.concurrency.lock import Lock
+from quorate.api.concurrency.recipes import Recipes
+from quorate.api.credentials.passwords import Passwords
 from quorate.api.http.asgi import App, Receive, Scope, Send, respond
 from quorate.api.http2.limits import Limits
 from quorate.api.port.grpc import GrpcServer
@@ -29,12 +31,10 @@ from quorate.api.port.tls import TlsPort
 from quorate.api.v3rpc import kv
 from quorate.api.v3rpc.auth import Auth
 from quorate.api.v3rpc.cluster import Cluster
-from quorate.api.v3rpc.election import Election
 from quorate.api.v3rpc.health import Health
 from quorate.api.v3rpc.lease import Lease, LeaseIds
-from quorate.api.v3rpc.lock import Lock
 from quorate.api.v3rpc.maintenance import Maintenance
-from quorate.api.v3rpc.recipes import Recipes
+from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.watch import Watch
 from quorate.proto import rpc_pb2
 from quorate.wire.messages import Part

@@ -16,7 +16,7 @@ from harness import servers
 from harness.cluster import product_cluster, wait_until
 from harness.rpc import Caller, method_of, refusal
 from harness.servers import Cluster, Node
-from quorate.api.http.routes import PATHS
+from quorate.api.http.gateway.routes import PATHS
 from quorate.proto import auth_pb2, rpc_pb2
 
 Way = Literal["grpc", "gateway"]

@@ -4,7 +4,7 @@ memory.
 Each attack lasts until another client has received a number of answers, and the latency of these answers is bounded.
 The attack's memory is bounded, and its file descriptors are released.
 
-tests/api/test_abuse.py tests the refusal of each attack in detail.
+tests/api/port/test_abuse.py tests the refusal of each attack in detail.
 """
 
 import contextlib

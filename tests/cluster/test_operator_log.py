@@ -3,7 +3,7 @@
 import json
 
 from harness.cluster import page, quorate_cluster, wait_until
-from quorate.api.http.routes import ROUTES
+from quorate.api.http.gateway.routes import ROUTES
 from quorate.node.settings.flags import FLAGS
 
 SECRET = "a-password"

@@ -9,8 +9,8 @@ from typing import Final
 from harness.fuzzing.live.node import live, rest_of
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.readers.json import filled
-from quorate.api.http.json_codec import encoder
-from quorate.api.http.routes import ROUTES
+from quorate.api.http.gateway.json_codec import encoder
+from quorate.api.http.gateway.routes import ROUTES
 
 PAGES: Final = ("/", "/health", "/health?exclude=NOSPACE&serializable=true", "/metrics", "/version", "/livez?verbose",
                 "/readyz/data_corruption", "/openapi.json", "/docs", "/debug/vars", "/v1/keys/a", "/v1/keys?prefix=a",

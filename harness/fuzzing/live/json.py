@@ -15,7 +15,7 @@ from harness.fuzzing.live.node import ANSWER_S_MAX, live, rest_of
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers.json import filled
-from quorate.api.http.routes import ROUTES
+from quorate.api.http.gateway.routes import ROUTES
 from quorate.wire import errors
 
 PATHS: Final = list(ROUTES)

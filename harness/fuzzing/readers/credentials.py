@@ -22,8 +22,8 @@ from cryptography.utils import CryptographyDeprecationWarning
 from harness.authority import Authority
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets, odd
-from quorate.api.calls.token_settings import JwtSettings, parse_auth_token
-from quorate.api.calls.tokens import JsonWebTokens
+from quorate.api.credentials.token_settings import JwtSettings, parse_auth_token
+from quorate.api.credentials.tokens import JsonWebTokens
 from quorate.ctl.files.certificates import cert
 from quorate.node.tls import certificates, expiry
 from quorate.node.tls.certificates import Purpose, Subject

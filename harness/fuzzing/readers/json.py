@@ -11,9 +11,9 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from harness.fuzzing.octets import Octets
-from quorate.api.http.gateway_answers import error_body, error_line
-from quorate.api.http.json_codec import BadJson, Decoder, encoder, pieces
-from quorate.api.http.routes import ROUTES
+from quorate.api.http.gateway.answers import error_body, error_line
+from quorate.api.http.gateway.json_codec import BadJson, Decoder, encoder, pieces
+from quorate.api.http.gateway.routes import ROUTES
 
 TYPES: Final = [
     descriptor

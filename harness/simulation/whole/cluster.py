@@ -23,8 +23,8 @@ from harness.simulation.whole.system import disk as disks
 from harness.simulation.whole.system.bus import buses
 from harness.simulation.whole.system.installed import System, installed
 from harness.simulation.whole.system.world import SECOND, World, enter
-from quorate.api.calls.token_settings import JwtSettings
-from quorate.api.calls.tokens import JsonWebTokens
+from quorate.api.credentials.token_settings import JwtSettings
+from quorate.api.credentials.tokens import JsonWebTokens
 from quorate.consensus.raft.messages import Role
 from quorate.consensus.start.member_list import Known
 from quorate.storage.auth.store import AuthStore

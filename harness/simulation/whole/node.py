@@ -22,9 +22,9 @@ from harness.simulation.whole.system.disk import Disk
 from harness.simulation.whole.system.loop import Future, Loop, new_loop
 from harness.simulation.whole.system.world import MS, SECOND, Clock, Died, Process, Violation
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.recording import Recording
 from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
+from quorate.api.calls.stamps import Recording
 from quorate.api.calls.watches import Watches
 from quorate.consensus.log.wal import NoSpace
 from quorate.consensus.log.wal_format import DamagedLog

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from quorate.api.calls import faults
+from quorate.api.calls.counters import REQUESTS, Requests, Tally
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata
 from quorate.api.calls.ring import Ring
 from quorate.api.http2.messages import PREFIX_BYTES, prefix
-from quorate.api.metrics.tally import REQUESTS, Requests, Tally
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import NODE

@@ -11,21 +11,22 @@ from typing import Final
 from google.protobuf.wrappers_pb2 import StringValue
 
 from quorate.api.calls.dispatch import NODE_CONTEXT, Calls
+from quorate.api.calls.node_view import Report
 from quorate.api.calls.protocols import Done, Failed, awaited
 from quorate.api.calls.ring import Ring
-from quorate.api.http.node_view import Report
-from quorate.api.metrics.fellows import Fellows
 from quorate.node.process import board
 from quorate.proto import rpc_pb2
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE
 from quorate.wire.messages import ClusterOp, Kind, Op, Part
+from quorate.wire.sockets import Address, Channel
 
 STATISTICS_TIMEOUT_S: Final = 5.0  # half of the time that Prometheus waits by default
 VERSION_TIMEOUT_S: Final = 1.0
 HEALTH_KEY: Final = b"health"  # read, never written; the result is ignored
 
 _REQUEST_ID: Final = Struct("<Q")
+_WORKER_REQUEST: Final = Struct("<QB")  # request id, the requesting worker
 
 
 class ThisNode:
@@ -147,3 +148,33 @@ class ThisNode:
         figures = self._figures.pop(number, None)
         if figures is not None and not figures.done():
             figures.set_result(body[_REQUEST_ID.size :].decode())
+
+
+class Fellows:
+    """Channels to the other api workers, and answers to their requests: a scrape must show the counts of all."""
+
+    def __init__(self, ring: Ring, number: int, workers: int, text: Callable[[], str]) -> None:
+        """This is worker `number` of `workers`. `text` returns its own metrics."""
+        self._ring = ring
+        self._number = number
+        self._text = text
+        others = [other for other in range(workers) if other != number]
+        self._channels = {other: ring.connect(Address(Part.API, other)) for other in others}
+        if others:
+            ring.on_message(Part.API, Kind.STATS_READ, self._answer)
+
+    @property
+    def open(self) -> list[Channel]:
+        """The channels that are connected."""
+        return [channel for channel in self._channels.values() if channel.opened]
+
+    def question(self, request_id: int) -> bytes:
+        """The body of a STATS_READ. The STATS that answers it begins with the request id."""
+        return _WORKER_REQUEST.pack(request_id, self._number)
+
+    def _answer(self, body: bytes) -> None:
+        _, asker = _WORKER_REQUEST.unpack_from(body)
+        channel = self._channels.get(asker)
+        if channel is not None and channel.opened:
+            channel.send(Kind.STATS, body[: _REQUEST_ID.size], self._text().encode())
+            self._ring.flush_soon()

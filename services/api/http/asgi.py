@@ -1,7 +1,10 @@
 """The ASGI types used here, and functions that read a request and write a response with them."""
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
+from importlib import import_module
 from typing import Any
 
 from quorate.api.calls.protocols import Failed
@@ -99,3 +102,23 @@ TEXT: tuple[Header, ...] = (
 async def respond_text(send: Send, status: int, text: str, headers: Iterable[Header] = ()) -> None:
     """Send a line of plain text, in the form of errors by Go's net/http."""
     await respond(send, status, [*TEXT, *headers], text.encode())
+
+
+class OnDemand:
+    """The application returned by `make`, which is called at the first request, after `module` was imported.
+
+    FastAPI, pydantic and their dependencies take 20 MiB and a third of a second, and most clients of etcd need neither.
+    The import runs in a thread, so that other calls continue.
+    """
+
+    def __init__(self, module: str, make: Callable[[], App]) -> None:
+        self._module = module
+        self._make = make
+        self._made: App | None = None
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if self._made is None:
+            await asyncio.to_thread(import_module, self._module)
+        if self._made is None:
+            self._made = self._make()
+        await self._made(scope, receive, send)

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from quorate.api.http.asgi import App, Disconnected, Header, Message, Receive, Scope, Send, respond, respond_text
-from quorate.api.http.gateway_answers import respond_error
-from quorate.api.http.gateway_websocket import converse
+from quorate.api.http.gateway.answers import respond_error
+from quorate.api.http.gateway.websocket import converse
 from quorate.api.http.origins import GUARDED, Guard
 from quorate.wire.errors import Code
 

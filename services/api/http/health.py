@@ -8,9 +8,9 @@ seconds.
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final
 
+from quorate.api.calls.counters import Outcomes
+from quorate.api.calls.node_view import NodeView
 from quorate.api.calls.protocols import Failed
-from quorate.api.http.node_view import NodeView
-from quorate.api.metrics.tally import Outcomes
 from quorate.proto import rpc_pb2
 
 Check = Callable[[], Awaitable[str]]  # the failure; empty if the check passed

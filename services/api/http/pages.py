@@ -3,19 +3,25 @@
 The OpenAPI document describes all three. Unknown paths and wrong methods get the answers of Go's net/http.
 """
 
+import os
+import resource
+import sys
 from http import HTTPStatus
 from typing import Any
 
-from fastapi import FastAPI, Request
+from fastapi import APIRouter, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.openapi.utils import get_openapi
 from fastapi.responses import PlainTextResponse, RedirectResponse, Response
 from fastapi_offline import FastAPIOffline
 from starlette.exceptions import HTTPException
 
+from quorate.api.calls.node_view import NodeView
 from quorate.api.calls.protocols import Failed
-from quorate.api.http import console, debug, openapi, probe_paths
-from quorate.api.http.rest import problems, routers, routing
+from quorate.api.http import console
+from quorate.api.http.openapi import gateway_paths, probe_paths
+from quorate.api.http.rest import problems, routing
+from quorate.api.http.rest.routes import routers
 from quorate.api.http.rest.store import Services
 from quorate.api.metrics import profiles
 from quorate.wire.versions import release
@@ -37,7 +43,7 @@ def make_pages(services: Services, gateway: bool = True, with_profiles: bool = F
     pages.include_router(routers.router())
     if services.console != "off":
         pages.include_router(console.router())
-    pages.include_router(debug.router(node))
+    pages.include_router(debug_router(node))
     if with_profiles:
         pages.include_router(profiles.router())
     pages.add_exception_handler(HTTPException, _as_go_does)
@@ -82,21 +88,21 @@ class _Document:
         document = get_openapi(
             title=pages.title,
             version=pages.version,
-            description=openapi.INTRODUCTION if self._gateway else "",
+            description=gateway_paths.INTRODUCTION if self._gateway else "",
             routes=pages.routes,
-            tags=[*(openapi.tags() if self._gateway else []), *TAGS],
+            tags=[*(gateway_paths.tags() if self._gateway else []), *TAGS],
         )
         _without_fastapis_words(document)
         for path, item in document["paths"].items():
             for operation in item.values() if path.startswith("/v1/") else ():
-                operation["security"] = openapi.SECURITY
+                operation["security"] = gateway_paths.SECURITY
         components = document.setdefault("components", {})
         components["securitySchemes"] = {"token": {"type": "apiKey", "in": "header", "name": "Authorization"}}
         document["paths"] |= probe_paths.paths(pages.state.services.node)
         components["schemas"] |= probe_paths.SCHEMAS
         if self._gateway:
-            document["paths"] = {**openapi.paths(), **document["paths"]}
-            components["schemas"] = {**components.get("schemas", {}), **openapi.schemas()}
+            document["paths"] = {**gateway_paths.paths(), **document["paths"]}
+            components["schemas"] = {**components.get("schemas", {}), **gateway_paths.schemas()}
         return document
 
 
@@ -115,3 +121,21 @@ TAGS = [
     *routers.TAGS,
     {"name": probe_paths.TAG, "description": "Health, versions and figures of this member."},
 ]
+
+
+def debug_router(node: NodeView) -> APIRouter:
+    """/debug/vars: the variables that etcd publishes with Go's expvar, as far as they exist in this process."""
+    pages = APIRouter(tags=["Member"])
+
+    @pages.get("/debug/vars", summary="Command line, memory and Raft state of this member")
+    async def variables() -> dict[str, object]:
+        usage = resource.getrusage(resource.RUSAGE_SELF)
+        return {
+            "cmdline": sys.orig_argv,
+            "memstats": {"Sys": usage.ru_maxrss * 1024},
+            "file_descriptor_limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+            "raft.status": node.raft_state(),
+            "pid": os.getpid(),
+        }
+
+    return pages

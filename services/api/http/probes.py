@@ -13,10 +13,10 @@ from functools import partial
 from typing import Final
 from urllib.parse import parse_qs
 
+from quorate.api.calls.counters import Outcomes
+from quorate.api.calls.node_view import NodeView
 from quorate.api.http import health
 from quorate.api.http.asgi import App, Header, Receive, Scope, Send, respond, respond_text
-from quorate.api.http.node_view import NodeView
-from quorate.api.metrics.tally import Outcomes
 from quorate.wire.versions import ETCD_VERSION, release
 
 GZIP_LEVEL: Final = 1  # reduces the size to a twelfth in two milliseconds; higher levels save little

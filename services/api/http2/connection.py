@@ -21,8 +21,8 @@ from quorate.api.http2.heads import HeadDecoder, RequestHead
 from quorate.api.http2.keepalive import DRAIN_PING, OUR_PING, Keepalive
 from quorate.api.http2.limits import Limits, Strain
 from quorate.api.http2.messages import PREFIX_BYTES
-from quorate.api.http2.receiving import Receiver
-from quorate.api.http2.sending import Sender
+from quorate.api.http2.receiver import Receiver
+from quorate.api.http2.sender import Sender
 from quorate.api.http2.streams import Stream, Streams
 
 # The frame header of DATA and the message prefix after it, read together.

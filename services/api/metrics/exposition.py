@@ -1,23 +1,17 @@
-"""The metrics of one api worker."""
+"""The metrics of one api worker. Calls are counted in plain numbers (`calls.counters`), which a scrape reads."""
 
 import resource
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
 from google.protobuf.descriptor import MethodDescriptor
-from prometheus_client import (
-    CollectorRegistry,
-    Counter,
-    Gauge,
-    ProcessCollector,
-    disable_created_metrics,
-    generate_latest,
-)
+from prometheus_client import CollectorRegistry, Gauge, ProcessCollector, disable_created_metrics, generate_latest
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from quorate.api.metrics.tally import Outcomes
+from quorate.api.calls.counters import REQUESTS, Outcomes, Tally, Traffic
+from quorate.api.calls.watches import Watches
 from quorate.node.settings.features import FEATURE_GATES
 from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire.errors import Code
@@ -31,25 +25,53 @@ GRPC_LABELS: Final = ("grpc_type", "grpc_service", "grpc_method")
 _PROTOS: Final = (rpc_pb2, v3lock_pb2, v3election_pb2, health_pb2)
 
 
-class MethodCounters:
-    """The four counters of one gRPC method. The hot path increments these."""
+class CallMetrics(Collector):
+    """Calls, messages and bytes under etcd's names. Each method and code has a sample from the start."""
 
-    __slots__ = ("_handled", "_labels", "handled_ok", "received", "sent", "started")
+    def __init__(self, tallies: Mapping[str, Tally], traffic: Traffic) -> None:
+        self._tallies = tallies
+        self._traffic = traffic
 
-    def __init__(self, started: Counter, handled: Counter, received: Counter, sent: Counter, labels: list[str]) -> None:
-        self.started = started.labels(*labels)
-        self.received = received.labels(*labels)
-        self.sent = sent.labels(*labels)
-        self.handled_ok = handled.labels(*labels, Code.OK.go_name)
-        self._handled = handled
-        self._labels = labels
+    def collect(self) -> Iterable[Metric]:
+        started = CounterMetricFamily("grpc_server_started", "Calls begun.", labels=GRPC_LABELS)
+        handled = CounterMetricFamily("grpc_server_handled", "Calls finished.", labels=(*GRPC_LABELS, "grpc_code"))
+        received = CounterMetricFamily("grpc_server_msg_received", "Messages received.", labels=GRPC_LABELS)
+        sent = CounterMetricFamily("grpc_server_msg_sent", "Messages sent.", labels=GRPC_LABELS)
+        for method, kind in grpc_types().items():
+            labels = (kind, *method.removeprefix("/").split("/"))
+            tally = self._tallies.get(method) or Tally()
+            started.add_metric(labels, tally.started)
+            received.add_metric(labels, tally.started if kind == "unary" else tally.received)
+            sent.add_metric(labels, tally.ok if kind == "unary" else tally.sent)
+            for code in Code:
+                handled.add_metric((*labels, code.go_name), tally.failed.get(code, 0) if code else tally.ok)
+        yield from (started, handled, received, sent)
+        network, traffic = "etcd_network_client_grpc", self._traffic
+        yield CounterMetricFamily(f"{network}_sent_bytes", "Bytes sent to gRPC clients.", traffic.sent_bytes)
+        yield CounterMetricFamily(f"{network}_received_bytes", "Bytes received from clients.", traffic.received_bytes)
+        requests = CounterMetricFamily(
+            "etcd_server_client_requests", "Requests of clients.", labels=("type", "client_api_version")
+        )
+        for version, counts in REQUESTS.found.items():
+            for kind, count in (("unary", counts.unary), ("stream", counts.streams)):
+                if count:
+                    requests.add_metric((kind, version), count)
+        yield requests
 
-    def handled(self, code: int) -> None:
-        """Count one finished call."""
-        if code == 0:
-            self.handled_ok.inc()
-        else:
-            self._handled.labels(*self._labels, Code(code).go_name).inc()
+
+class WatchMetrics(Collector):
+    """The watchers of this worker's clients under etcd's names."""
+
+    def __init__(self, watches: Watches) -> None:
+        self._watches = watches
+
+    def collect(self) -> Iterable[Metric]:
+        census = self._watches.census()
+        of = "etcd_debugging_mvcc"
+        yield GaugeMetricFamily(f"{of}_watcher_total", "Watchers.", census.watchers)
+        yield GaugeMetricFamily(f"{of}_slow_watcher_total", "Watchers that are catching up.", census.behind)
+        yield GaugeMetricFamily(f"{of}_pending_events_total", "Responses that clients have not read.", census.pending)
+        yield CounterMetricFamily(f"{of}_events", "Events sent to watchers.", self._watches.events_sent)
 
 
 class NetworkBytes(Collector):
@@ -87,70 +109,30 @@ class ProbeMetrics(Collector):
 
 
 class Metrics:
-    """The counters of one api worker."""
+    """The metrics of this process, of the feature gates, and of the given collectors."""
 
-    def __init__(self, outcomes: Outcomes | None = None) -> None:
+    def __init__(self, features: Mapping[str, bool], *collectors: Collector) -> None:
         self.registry = CollectorRegistry()
-        self.before_text: Callable[[], None] = lambda: None  # updates metrics that are counted elsewhere
-        ProcessCollector(registry=self.registry)
-        self.methods = self._method_counters()
-        self.sent_bytes = self._counter("etcd_network_client_grpc_sent_bytes", "Bytes sent to gRPC clients.")
-        self.received_bytes = self._counter("etcd_network_client_grpc_received_bytes", "Bytes received from clients.")
-        self._client_requests = self._counter(
-            "etcd_server_client_requests", "Requests of clients.", ("type", "client_api_version")
-        )
-        self.registry.register(ProbeMetrics(outcomes or Outcomes()))
+        for collector in (ProcessCollector(registry=None), NetworkBytes(), *collectors):
+            self.registry.register(collector)
         self._gauge("etcd_server_version", "Version of the etcd API.", "server_version").labels(ETCD_VERSION).set(1)
-        Gauge("quorate_api_workers", "Api processes whose counts are in this page.", registry=self.registry).set(1)
-        self.registry.register(NetworkBytes())
-        self._features = Gauge(
-            "etcd_server_feature_enabled", "Feature gates: 1 is on.", ("name", "stage"), registry=self.registry
+        self._gauge("quorate_api_workers", "Api processes whose counts are in this page.").set(1)
+        gates = self._gauge("etcd_server_feature_enabled", "Feature gates: 1 is on.", "name", "stage")
+        for name, is_on in features.items():
+            gates.labels(name, "BETA" if FEATURE_GATES[name] else "ALPHA").set(is_on)
+        self._gauge("os_fd_used", "Open file descriptors of this process.").set_function(
+            lambda: sum(1 for _ in Path("/proc/self/fd").iterdir())
         )
-        self._fd_used = Gauge("os_fd_used", "Open file descriptors of this process.", registry=self.registry)
-        Gauge("os_fd_limit", "Limit of open file descriptors.", registry=self.registry).set(
-            resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-        )
-        Gauge("process_virtual_memory_max_bytes", "Limit of virtual memory.", registry=self.registry).set(
+        self._gauge("os_fd_limit", "Limit of open file descriptors.").set(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        self._gauge("process_virtual_memory_max_bytes", "Limit of virtual memory.").set(
             resource.getrlimit(resource.RLIMIT_AS)[0] % 2**64  # without a limit, Go shows the largest number
         )
 
-    def _counter(self, name: str, text: str, labels: Iterable[str] = ()) -> Counter:
-        return Counter(name, text, labels, registry=self.registry)
-
-    def _gauge(self, name: str, text: str, label: str) -> Gauge:
-        return Gauge(name, text, (label,), registry=self.registry)
-
-    def _method_counters(self) -> dict[str, MethodCounters]:
-        started = self._counter("grpc_server_started", "Calls begun.", GRPC_LABELS)
-        handled = self._counter("grpc_server_handled", "Calls finished.", (*GRPC_LABELS, "grpc_code"))
-        received = self._counter("grpc_server_msg_received", "Messages received.", GRPC_LABELS)
-        sent = self._counter("grpc_server_msg_sent", "Messages sent.", GRPC_LABELS)
-        counters = {}
-        for file in _PROTOS:
-            for service in file.DESCRIPTOR.services_by_name.values():
-                for method in service.methods:
-                    labels = [_grpc_type(method), service.full_name, method.name]
-                    for code in Code:
-                        handled.labels(*labels, code.go_name)
-                    counters[f"/{service.full_name}/{method.name}"] = MethodCounters(
-                        started, handled, received, sent, labels
-                    )
-        return counters
-
-    def show_features(self, states: Mapping[str, bool]) -> None:
-        """Report which feature gates are on."""
-        for name, is_on in states.items():
-            self._features.labels(name, "BETA" if FEATURE_GATES[name] else "ALPHA").set(is_on)
-
-    def count_client_requests(self, kind: str, client_api_version: str, times: int) -> None:
-        """Count requests by their kind (unary or stream) and the API version of their clients."""
-        if times:
-            self._client_requests.labels(kind, client_api_version).inc(times)
+    def _gauge(self, name: str, text: str, *labels: str) -> Gauge:
+        return Gauge(name, text, labels, registry=self.registry)
 
     def text(self) -> str:
         """This worker's own metrics as Prometheus text."""
-        self.before_text()
-        self._fd_used.set(sum(1 for _ in Path("/proc/self/fd").iterdir()))
         return generate_latest(self.registry).decode()
 
 

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from prometheus_client.utils import floatToGoString
 
-from quorate.api.http.node_view import Report
+from quorate.api.calls.node_view import Report
 
 SMALLEST: Final = frozenset({"process_start_time_seconds", "quorate_certificate_days_left"})
 LARGEST: Final = frozenset(  # limits of each process, not shared ones; and facts that every process reports, not counts

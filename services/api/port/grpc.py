@@ -17,6 +17,7 @@ from functools import partial
 from typing import Final, cast
 
 from quorate.api.calls import faults
+from quorate.api.calls.counters import Tally, Traffic
 from quorate.api.calls.dispatch import NO_CONTEXT, Calls, Context, Route
 from quorate.api.calls.protocols import CallStream, Cancel, taking_parts
 from quorate.api.http.asgi import App
@@ -26,7 +27,6 @@ from quorate.api.http2.frames import REFUSED_STREAM
 from quorate.api.http2.heads import RequestHead
 from quorate.api.http2.limits import Limits
 from quorate.api.http2.messages import prefix
-from quorate.api.metrics.tally import Tally
 from quorate.api.port.plain import PlainRequests
 from quorate.node import logs
 from quorate.wire import errors
@@ -63,8 +63,7 @@ class GrpcServer:
         self.unary = frozenset(method.encode() for method in calls.routes)
         self.connections: set[GrpcConnection] = set()
         self.streams = 0  # streaming calls in progress on all connections
-        self.received_bytes = 0
-        self.sent_bytes = 0
+        self.traffic = Traffic()
         self.is_draining = False
         self._due: list[GrpcConnection] = []  # connections with output to write at the end of this turn of the loop
 
@@ -150,6 +149,7 @@ class GrpcConnection(asyncio.Protocol):
         self._offer = offer
         self._common_name = common_name
         self._calls = server.calls
+        self._traffic = server.traffic
         self._loop = asyncio.get_running_loop()
         self.engine = Connection(offer.limits, offer.unary, self._loop.time())
         self._transport: asyncio.Transport | None = None
@@ -173,7 +173,7 @@ class GrpcConnection(asyncio.Protocol):
         self._flush_soon()
 
     def data_received(self, data: bytes) -> None:
-        self._server.received_bytes += len(data)
+        self._traffic.received_bytes += len(data)
         now = self._loop.time()
         engine = self.engine
         events = engine.receive(data, now)
@@ -441,7 +441,7 @@ class GrpcConnection(asyncio.Protocol):
             return
         data = engine.sender.output()
         if data:
-            self._server.sent_bytes += len(data)
+            self._traffic.sent_bytes += len(data)
             transport.write(data)
         if engine.is_settled and not self._held:
             return

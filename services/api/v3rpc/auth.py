@@ -21,9 +21,9 @@ from google.protobuf.message_factory import GetMessageClass
 from quorate.api.calls import faults
 from quorate.api.calls.dispatch import Context, Route, Unary
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.passwords import Passwords
 from quorate.api.calls.protocols import Cancel, Done, Failed, response_of
 from quorate.api.calls.ring import Ring
+from quorate.api.credentials.passwords import Passwords
 from quorate.api.v3rpc.permission import Permission
 from quorate.proto.rpc_pb2 import (
     DESCRIPTOR,
@@ -38,7 +38,7 @@ from quorate.wire.identity import Caller, Credentials, Need, TokenGrant
 from quorate.wire.messages import Op
 
 if TYPE_CHECKING:
-    from quorate.api.calls.tokens import JsonWebTokens
+    from quorate.api.credentials.tokens import JsonWebTokens
 
 LETTERS: Final = 16  # in a simple token, as in etcd
 SERVICE: Final = "/etcdserverpb.Auth"

@@ -9,8 +9,8 @@ from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, St
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
 from quorate.api.calls.protocols import SMALL_PARTS, CallStream, Cancel, Done
-from quorate.api.calls.quota import Quota
 from quorate.api.calls.ring import Ring
+from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.range_stream import SMALL_PART_BYTES, RangeStream
 from quorate.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from quorate.wire import errors

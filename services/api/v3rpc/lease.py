@@ -11,13 +11,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from quorate.api.calls import lease_commands
 from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.protocols import CallStream, Cancel, Done
-from quorate.api.calls.quota import Quota
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import MESSAGE_PREFIX
+from quorate.api.v3rpc import lease_commands
+from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.renewals import Renewals
 from quorate.proto.rpc_pb2 import (
     LeaseGrantRequest,

@@ -6,7 +6,7 @@ everything. The most frequent requests (one key, no options) are checked without
 Commands are judged when they are applied, so a change of a rule here is a change of the state machine. It needs a gate
 (`wire.levels`), and tests/storage/machine/test_releases.py compares the releases. One rule differs between them:
 version 0.1.0 refuses the lease commands of a caller that is no user, and version 0.2.0 accepts them. This version
-proposes no such command (`api.calls.lease_commands`). If an older member proposed one, the cluster version at its log
+proposes no such command (`api.v3rpc.lease_commands`). If an older member proposed one, the cluster version at its log
 index decides.
 """
 

@@ -6,7 +6,7 @@ import pytest
 
 from harness import releases, seeds, servers
 from harness.random_log import RandomLog
-from quorate.api.calls import lease_commands
+from quorate.api.v3rpc import lease_commands
 from quorate.storage.machine.apply import AUTH_COMMANDS
 from quorate.storage.machine.judge import LEASE_COMMANDS
 from quorate.storage.machine.state import State

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from pydantic import Field
 
 from quorate.api.http.rest.models import Model
 from quorate.node.process import board
 from quorate.proto import rpc_pb2 as rpc
-
-if TYPE_CHECKING:
-    from quorate.api.http.rest.cluster import Member
 
 Samples = dict[str, float]  # by Prometheus name with labels
 Level = Literal["bad", "warning", "note", "good"]
@@ -32,6 +29,24 @@ _FIGURES: Final = {
     "pending": "etcd_server_proposals_pending",
     "slow_applies": "etcd_server_slow_apply_total",
 }
+
+
+class Member(Model):
+    """A member as this one sees it."""
+
+    id: str = Field(description="Hexadecimal.", examples=["8e9e05c52164694d"])
+    name: str = Field(description="Empty until the first start of the member.")
+    peer_urls: list[str] = Field(description="URLs for other members.")
+    client_urls: list[str] = Field(description="URLs for clients.")
+    learner: bool = Field(description="Whether the member is a learner, which does not vote.")
+    leader: bool = Field(description="Whether the member is the leader.")
+    this: bool = Field(description="Whether this member sent the answer.")
+    connected: bool | None = Field(default=None, description="Whether the answering member is connected to it.")
+    entries_behind: int | None = Field(
+        default=None, description="Log entries that it lacks. Only the leader reports them."
+    )
+    version: str | None = Field(default=None, description="Its release of Quorate, if it reports one.")
+    db_bytes: int | None = Field(default=None, description="Size of its database file, if it reports one.")
 
 
 class Finding(Model):

@@ -20,13 +20,12 @@ from pydantic_core import to_json
 from starlette.exceptions import HTTPException
 
 from quorate.api.calls.protocols import Failed
-from quorate.api.http import json_text
 from quorate.api.http.asgi import App, BodyTooLarge, Disconnected, Message, Receive, Scope, Send, read_body
-from quorate.api.http.conditions import ANY, WEAK, Conditions
-from quorate.api.http.gateway_answers import FAILURE
+from quorate.api.http.gateway.answers import FAILURE
 from quorate.api.http.origins import GUARDED
-from quorate.api.http.rest import models, problems
+from quorate.api.http.rest import json_text, models, problems
 from quorate.api.http.rest.budget import PAUSE_S, SMALL_BYTES, Budget, Memory
+from quorate.api.http.rest.conditions import ANY, WEAK, Conditions
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Services, Store
 from quorate.wire.errors import Code

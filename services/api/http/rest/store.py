@@ -12,12 +12,12 @@ from typing import Annotated, Any, Final, Protocol, TypeVar
 from fastapi import Depends, Request
 from google.protobuf.message import Message
 
-from quorate.api.calls.exploring import Way
+from quorate.api.calls.node_view import NodeView
 from quorate.api.calls.protocols import SMALL_PARTS, Calls, Certified, Failed, Metadata, call
-from quorate.api.http.gateway import metadata_of
-from quorate.api.http.node_view import NodeView
+from quorate.api.http.gateway.application import metadata_of
 from quorate.api.http.origins import certified_name
 from quorate.api.http.rest.budget import PAGE_BYTES, REST_S_MAX, Budget, acquire, json_bytes, too_much
+from quorate.api.http.rest.explorer import Way
 from quorate.api.http.rest.models import moment
 from quorate.api.http.rest.problems import Problem
 from quorate.node.settings.config import Config

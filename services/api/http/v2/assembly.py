@@ -5,20 +5,20 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.api.calls.dispatch import CallLimits, Calls
-from quorate.api.calls.passwords import Passwords
 from quorate.api.calls.protocols import Failed
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
-from quorate.api.calls.v2 import V2Store
-from quorate.api.calls.v2_member import ThisMember
-from quorate.api.calls.v2_over_v3 import StoreOverV3
+from quorate.api.credentials.passwords import Passwords
 from quorate.api.http.v2.access import Access
 from quorate.api.http.v2.answers import GuardedPage, Page
 from quorate.api.http.v2.auth import Auth
+from quorate.api.http.v2.emulation import StoreOverV3
 from quorate.api.http.v2.keys import Keys
+from quorate.api.http.v2.member_view import ThisMember
 from quorate.api.http.v2.members import Members
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
+from quorate.api.http.v2.store_client import V2Store
 from quorate.api.http.v2.users import Users
 from quorate.node.settings.config import Config
 from quorate.wire.errors import Code

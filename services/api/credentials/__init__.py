@@ -1,0 +1,1 @@
+"""Passwords and JSON web tokens: the cryptography of signing in."""
