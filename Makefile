@@ -82,7 +82,7 @@ containers: $(DEVELOPED) ## build the image and test the compose files; needs a 
 	$(SUITE) -o faulthandler_timeout=0 -m containers $(TESTS)
 
 etcd: $(DEVELOPED) ## build the etcd that the tests compare with, once; needs Go
-	@$(BIN)/python -m harness.reference
+	@$(BIN)/python -m harness.programs.reference
 
 chaos: $(DEVELOPED) ## run real clusters under many faults at once and check the clients' histories; SEED=, SECONDS=, RUNS=, NODES=
 	$(CHAOS) --seconds $(SECONDS) --runs $(RUNS)
@@ -100,7 +100,7 @@ crash-images: $(DEVELOPED) ## recover 60,000 disk images from power cuts and fai
 	QUORATE_CRASH_IMAGES=50000 QUORATE_FAILING_PLACES=100000 $(if $(SEED),QUORATE_SEED=$(SEED)) $(BIN)/python -m pytest --timeout 0 -s tests/crashes/test_log.py tests/crashes/test_database.py tests/crashes/test_failing_database.py
 
 bit-flips: $(DEVELOPED) ## flip 6,000 bits in the files of a member, one at a time, and damage members of a real cluster
-	QUORATE_FLIPS=6000 $(if $(SEED),QUORATE_SEED=$(SEED)) $(BIN)/python -m pytest --timeout 0 -s tests/crashes/test_flips.py tests/cluster/test_healing.py
+	QUORATE_FLIPS=6000 $(if $(SEED),QUORATE_SEED=$(SEED)) $(BIN)/python -m pytest --timeout 0 -s tests/crashes/test_flips.py tests/cluster/disks/test_healing.py
 
 fuzz: $(DEVELOPED) ## random and mutated bytes for all readers of foreign input; MINUTES=, TARGET=, SEED=
 	$(BIN)/python -m harness.fuzzing --minutes $(MINUTES) $(if $(TARGET),--target $(TARGET)) $(if $(SEED),--seed $(SEED))

@@ -7,16 +7,17 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from bench import report
-from bench.auth_cases import AUTH_CASES
-from bench.cases import CASES, Case, Context
-from bench.failover_cases import FAILOVER_CASES
-from bench.footprint_cases import FOOTPRINT_CASES
-from bench.list_cases import LIST_CASES
-from bench.long_cases import LONG_CASES
-from bench.maintenance_cases import MAINTENANCE_CASES
-from bench.question_cases import QUESTION_CASES
-from bench.tls_cases import TLS_CASES
-from harness import reference, servers
+from bench.cases.auth import AUTH_CASES
+from bench.cases.basic import CASES, Case, Context
+from bench.cases.failover import FAILOVER_CASES
+from bench.cases.footprint import FOOTPRINT_CASES
+from bench.cases.lists import LIST_CASES
+from bench.cases.maintenance import MAINTENANCE_CASES
+from bench.cases.queries import QUESTION_CASES
+from bench.cases.streams import LONG_CASES
+from bench.cases.tls import TLS_CASES
+from harness.nodes import servers
+from harness.programs import reference
 
 ROOT = Path(__file__).resolve().parent.parent
 ALL = (

@@ -18,7 +18,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from harness.ports import free_ports
+from harness.nodes.ports import free_ports
 from quorate.node.places import CONFIG_VARIABLE
 from quorate.node.settings.config import Config, render
 from quorate.wire.messages import (

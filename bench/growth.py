@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Final
 from urllib.request import ProxyHandler, build_opener
 
-from bench import engine, http2, load, messages
-from bench.cases import BIG_QUOTA, LIST_PREFIX, MIB, list_key, preload
-from bench.maintenance_cases import CALL_S_MAX, PUT_RATE, download, wait_until_idle
-from harness import servers
+from bench.cases.basic import BIG_QUOTA, LIST_PREFIX, MIB, list_key, preload
+from bench.cases.maintenance import CALL_S_MAX, PUT_RATE, download, wait_until_idle
+from bench.generator import engine, http2, messages, unary
+from harness.nodes import servers
 
 VALUE: Final = bytes(range(16))
 REWRITTEN_SHARE: Final = 10  # one key of so many gets a second version, which the compaction deletes
@@ -57,7 +57,7 @@ def beside_puts(node: servers.Node, work: Callable[[], object]) -> tuple[float, 
             over.set()
         outcome = puts.result()
     assert not outcome.errors, outcome.first_error
-    return took_s, load.percentile(array("q", sorted(outcome.latencies)), 0.99)
+    return took_s, unary.percentile(array("q", sorted(outcome.latencies)), 0.99)
 
 
 def click(node: servers.Node, paths: tuple[str, ...] = CLICKS) -> None:

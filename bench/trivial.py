@@ -10,7 +10,7 @@ from typing import cast
 
 import uvloop
 
-from bench.http2 import (
+from bench.generator.http2 import (
     DATA,
     END_HEADERS,
     END_STREAM,

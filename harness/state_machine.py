@@ -3,7 +3,8 @@
     python -P state_machine.py DATABASE CLUSTER_VERSION < entries > states
 
 It reads one payload a line, in hexadecimal. After each entry it prints a line with the replicated state, and at the end
-one with the checksum of the stored history. It uses only what all releases have; `harness.releases.states` runs it.
+one with the checksum of the stored history. It uses only what all releases have; `harness.nodes.releases.states` runs
+it.
 """
 
 from __future__ import annotations

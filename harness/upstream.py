@@ -17,8 +17,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from harness import go, reference
-from harness.servers import ROOT
+from harness.nodes.servers import ROOT
+from harness.programs import go, reference
 
 MODULE: Final = "go.etcd.io/etcd/tests/v3"
 PROGRAM: Final = go.BUILT / f"etcd-common-{reference.VERSION}.test"

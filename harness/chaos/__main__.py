@@ -22,7 +22,7 @@ from harness.chaos.record import FIGURES, Record
 from harness.chaos.run import run
 from harness.chaos.verdicts import Late, Verdict, repeating_late, verdict, worst
 from harness.deadlines import MissedDeadline
-from harness.releases import release
+from harness.nodes.releases import release
 
 REFUSALS_SHOWN = 5
 SUMMED = (

@@ -9,8 +9,8 @@ import grpc
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from harness.chaos.people import Person
-from harness.rpc import method_of
+from harness.callers.rpc import method_of
+from harness.chaos.users import Person
 from quorate.proto import rpc_pb2
 
 OPTIONS: Final = [

@@ -19,15 +19,15 @@ import grpc
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from harness import processes, servers
 from harness.chaos.calls import AsyncCaller
 from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.links import Network
-from harness.chaos.people import Person
 from harness.chaos.starts import PASSING, Starts
+from harness.chaos.users import Person
 from harness.chaos.verdicts import Late
-from harness.ports import free_ports
-from harness.servers import HOST, Node
+from harness.nodes import processes, servers
+from harness.nodes.ports import free_ports
+from harness.nodes.servers import HOST, Node
 from quorate.proto import rpc_pb2
 
 # Small segments make many files that can be lost. Each has to hold more than `wal.STATE_RESERVE_BYTES`.

@@ -13,7 +13,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from harness import servers
 from harness.chaos.clients.watchers import joined
 from harness.chaos.cluster import Battlefield
 from harness.checking.abandoned import Abandoned, Acknowledged, check_order, check_terms
@@ -22,6 +21,7 @@ from harness.checking.history import Change, Fate, Operation, Txn
 from harness.checking.leases import Fenced, Holding, Leasing, check_leases, check_locks
 from harness.checking.rights import Grant, Visit, check_rights
 from harness.checking.watches import Log, Watching, check_watch
+from harness.nodes import servers
 
 if TYPE_CHECKING:
     from harness.chaos.run import Clients

@@ -24,12 +24,12 @@ from harness.chaos.cluster import Battlefield, battlefield
 from harness.chaos.faults import file_damage, load, machines, maintenance, network, processes, starts
 from harness.chaos.faults.registry import FAULTS, Fault, NotNow
 from harness.chaos.links import Rule
-from harness.chaos.people import Person, Stranger
 from harness.chaos.plan import Planned, draw
 from harness.chaos.record import Record
-from harness.chaos.serving import watch as watch_service
+from harness.chaos.service_rule import watch as watch_service
+from harness.chaos.users import Person, Stranger
 from harness.chaos.versions import upgrade
-from harness.servers import Product
+from harness.nodes.servers import Product
 from quorate.proto import rpc_pb2
 
 # Importing these modules registers their faults.

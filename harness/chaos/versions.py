@@ -8,7 +8,7 @@ from collections import Counter
 from typing import Final
 
 from harness.chaos.cluster import Battlefield, Member
-from harness.servers import Product
+from harness.nodes.servers import Product
 
 BACK: Final = 0.3  # probability that the next step takes a member back
 KILLED: Final = 0.3  # share of members that are killed, not stopped

@@ -18,9 +18,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from harness import deadlines, document, processes, reference, releases, servers
+from harness import deadlines
 from harness.kubernetes.machines import PROGRAMS, Machine
 from harness.kubernetes.workload import OBJECT_BYTES, Workload
+from harness.nodes import document, processes, releases, servers
+from harness.programs import reference
 from harness.upstream import isolated
 
 WITHIN_S: Final = 300.0

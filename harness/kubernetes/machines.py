@@ -13,8 +13,8 @@ from typing import Final
 
 import yaml
 
-from harness import processes
-from harness.servers import Product
+from harness.nodes import processes
+from harness.nodes.servers import Product
 from quorate.node.check import health
 
 PHASES: Final = ("certs all", "kubeconfig all", "etcd local", "control-plane all")

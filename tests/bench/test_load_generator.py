@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from bench import engine, http2, messages, trivial
-from harness import servers
+from bench import trivial
+from bench.generator import engine, http2, messages
+from harness.nodes import servers
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 
@@ -33,7 +34,7 @@ def port() -> Iterator[int]:
 def test_every_call_of_a_counted_run_is_answered(port: int, shape: tuple[str, str]) -> None:
     figures = servers.load(
         [
-            *("-m", "bench.load", "put", "--endpoints", f"127.0.0.1:{port}"),
+            *("-m", "bench.generator.unary", "put", "--endpoints", f"127.0.0.1:{port}"),
             *("--connections", shape[0], "--streams", shape[1], "--count", "5000", "--warmup", "0"),
         ]
     )
@@ -45,7 +46,7 @@ def test_every_call_of_a_counted_run_is_answered(port: int, shape: tuple[str, st
 def test_open_loop_sends_at_the_rate_asked_for(port: int) -> None:
     figures = servers.load(
         [
-            *("-m", "bench.load", "put", "--endpoints", f"127.0.0.1:{port}"),
+            *("-m", "bench.generator.unary", "put", "--endpoints", f"127.0.0.1:{port}"),
             *("--connections", "4", "--rate", "500", "--seconds", "1", "--warmup", "0"),
         ]
     )

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from bench import report
-from bench.cases import Case, Goal
+from bench.cases.basic import Case, Goal
 
 
 def a_case(*goals: Goal) -> Case:

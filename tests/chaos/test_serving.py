@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from harness.chaos.serving import SETTLE_S, Service, Sight
+from harness.chaos.service_rule import SETTLE_S, Service, Sight
 
 ALL = frozenset(range(3))
 ISOLATED = {(0, 1), (1, 0), (0, 2), (2, 0)}

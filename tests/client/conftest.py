@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import servers
-from harness.cluster import product_cluster
-from harness.servers import Cluster
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.nodes.servers import Cluster
 from quorate.client import Client
 
 # QUORATE_CLIENT_SERVERS adds servers: paths of etcd binaries or checkouts of Quorate, separated by commas.

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import servers
-from harness.cluster import product_cluster
-from harness.servers import Cluster
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.nodes.servers import Cluster
 from quorate.client import Client, EtcdError, errors, methods
 from quorate.proto import rpc_pb2 as rpc
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from harness import servers
-from harness.cluster import paused, product_cluster
-from harness.ports import free_port
-from harness.servers import Cluster
+from harness.nodes import servers
+from harness.nodes.cluster import paused, product_cluster
+from harness.nodes.ports import free_port
+from harness.nodes.servers import Cluster
 from quorate.client import Client, CompactedError, EtcdError, OutcomeUnknownError, Txn, attempts, errors, methods, txn
 from quorate.client.errors import NoEndpointsError
 from quorate.proto import rpc_pb2 as rpc

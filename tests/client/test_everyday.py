@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.servers import Cluster
+from harness.nodes.servers import Cluster
 from quorate.client import Client, ClosedError, CompactedError, EndpointError, LateError, OutcomeUnknownError, Txn, txn
 
 

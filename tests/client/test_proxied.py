@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from harness.deadlines import wait_until
-from harness.ports import free_port
+from harness.nodes.ports import free_port
 from quorate.client import AsyncClient, ConnectError, LateError, OutcomeUnknownError
 from quorate.testing import Cluster
 

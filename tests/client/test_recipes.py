@@ -5,9 +5,9 @@ import threading
 
 import pytest
 
-from harness.cluster import wait_until
-from harness.rpc import calling
-from harness.servers import Cluster
+from harness.callers.rpc import calling
+from harness.nodes.cluster import wait_until
+from harness.nodes.servers import Cluster
 from quorate.client import AsyncClient, Client, EtcdError, LateError, LeaseExpiredError, NotLeaderError, Txn, txn
 from quorate.client.waiters import Hold, Queue
 from quorate.proto import v3lock_pb2

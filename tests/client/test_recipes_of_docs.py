@@ -21,8 +21,8 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import wait_until
-from harness.ports import free_port
+from harness.nodes.cluster import wait_until
+from harness.nodes.ports import free_port
 from quorate.client import Change, Client, EtcdError, OutcomeUnknownError
 from tests.client.trouble import Troubled, trouble
 

@@ -13,9 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from harness import deadlines, servers
-from harness.cluster import kill_service, paused, product_cluster, quorate_cluster, restart_service, wait_until
-from harness.servers import Cluster
+from harness import deadlines
+from harness.nodes import servers
+from harness.nodes.cluster import kill_service, paused, product_cluster, quorate_cluster, restart_service, wait_until
+from harness.nodes.servers import Cluster
 from quorate.client import Client, ConnectError, EtcdError, LateError, LeaseExpiredError, OutcomeUnknownError
 from quorate.client.attempts import FRESH_S
 from quorate.client.held import Lease

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.authority import Authority
+from harness.tls.authority import Authority
 from quorate.client import TlsFiles
 from quorate.node.tls.certificates import Purpose, Subject
 

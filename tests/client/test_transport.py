@@ -14,7 +14,7 @@ from typing import Any
 import grpc
 import pytest
 
-from harness.authority import Authority
+from harness.tls.authority import Authority
 from quorate.client import AsyncClient, ChannelOptions, Client, ConnectError, EtcdError, TlsFiles, methods
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness import servers
-from harness.cluster import product_cluster, wait_until
-from harness.servers import Cluster
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.servers import Cluster
 from quorate.client import AsyncClient, Change, Client, ClosedError, LateError
 from quorate.client.view import Copy
 from quorate.proto.kv_pb2 import Event, KeyValue

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from harness import servers
-from harness.cluster import product_cluster
-from harness.servers import Cluster
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.nodes.servers import Cluster
 from quorate.client import AsyncClient, Client, CompactedError, EtcdError
 from quorate.client.sync import Watch
 from quorate.proto.kv_pb2 import Event

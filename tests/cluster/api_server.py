@@ -16,7 +16,7 @@ from typing import Final
 
 import grpc
 
-from harness.rpc import Caller
+from harness.callers.rpc import Caller
 from quorate.proto import kv_pb2, rpc_pb2
 
 PREFIX: Final = b"/registry/pods/"

@@ -12,10 +12,10 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from harness import servers
-from harness.cluster import product_cluster, wait_until
-from harness.rpc import Caller, method_of, refusal
-from harness.servers import Cluster, Node
+from harness.callers.rpc import Caller, method_of, refusal
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.servers import Cluster, Node
 from quorate.api.http.gateway.routes import PATHS
 from quorate.proto import auth_pb2, rpc_pb2
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import grpc
 
-from harness.rpc import Caller
+from harness.callers.rpc import Caller
 from quorate.proto import kv_pb2, rpc_pb2
 
 Seen = tuple[int, bytes, bytes]  # revision, key, value

@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 import grpc
 
-from harness.cluster import wait_until
-from harness.rpc import Caller, calling
-from harness.servers import Cluster, Node
+from harness.callers.rpc import Caller, calling
+from harness.nodes.cluster import wait_until
+from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 
 PAUSE_S = 0.02  # delay after a refusal, before the next member is tried

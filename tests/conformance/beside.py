@@ -4,7 +4,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from harness.rpc import Caller
+from harness.callers.rpc import Caller
 from quorate.proto import rpc_pb2 as rpc
 
 SEEDS: Final = range(12)

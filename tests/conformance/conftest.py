@@ -5,10 +5,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from harness import reference, servers
-from harness.cluster import product_cluster
-from harness.etcd import generation
-from harness.rpc import Caller, calling
+from harness.callers.rpc import Caller, calling
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.programs import reference
+from harness.programs.etcd import generation
 
 
 def etcd_or_skip() -> servers.Product:

@@ -12,8 +12,8 @@ import re
 from dataclasses import dataclass, field
 from typing import Final
 
-from bench import messages
-from harness import servers
+from bench.generator import messages
+from harness.nodes import servers
 from tests.conformance import normalise
 from tests.conformance.sessions import HERE
 

@@ -24,8 +24,8 @@ from urllib.request import urlopen
 
 import yaml
 
-from harness import servers
-from harness.ports import free_ports
+from harness.nodes import servers
+from harness.nodes.ports import free_ports
 
 USER: Final = "postgres"
 SCOPE: Final = "conformance"

@@ -7,7 +7,8 @@ Read the diff.
 import argparse
 import sys
 
-from harness import clients, reference, servers
+from harness.nodes import servers
+from harness.programs import etcd, reference
 from tests.conformance import gateway, session
 from tests.conformance.sessions import ALL, GATEWAY, GOLDEN
 
@@ -19,7 +20,7 @@ def main() -> int:
     parser.add_argument("--etcd", default=str(reference.DIRECTORY / "etcd"), help="path of the etcd binary")
     options = parser.parse_args()
     product = servers.etcd(options.etcd)
-    for version, etcdctl in clients.etcdctls().items():
+    for version, etcdctl in etcd.etcdctls().items():
         for name in ALL.intersection(options.sessions):
             script = session.read(name)
             if version < script.since:

@@ -37,9 +37,10 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from bench import messages
-from harness import deadlines, servers
-from harness.cluster import wait_until
+from bench.generator import messages
+from harness import deadlines
+from harness.nodes import servers
+from harness.nodes.cluster import wait_until
 from quorate.proto import rpc_pb2
 from tests.conformance import normalise
 

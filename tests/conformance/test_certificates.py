@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import etcd3gw
 import pytest
 
-from harness import servers
-from harness.rpc import Caller, calling
-from harness.secure import Secured, secured_cluster
+from harness.callers.rpc import Caller, calling
+from harness.nodes import servers
+from harness.nodes.secure import Secured, secured_cluster
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors

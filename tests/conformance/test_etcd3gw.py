@@ -6,7 +6,7 @@ from itertools import islice
 import etcd3gw
 import pytest
 
-from harness import servers
+from harness.nodes import servers
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from harness import servers
+from harness.nodes import servers
 
 
 def ask(node: servers.Node, method: str, path: str, body: str = "") -> tuple[int, http.client.HTTPMessage, str]:

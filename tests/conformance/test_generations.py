@@ -13,10 +13,11 @@ from typing import Final
 
 import pytest
 
-from harness import reference, servers
-from harness.cluster import product_cluster, wait_until
-from harness.etcd import generation
-from harness.servers import Cluster, Node
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.servers import Cluster, Node
+from harness.programs import reference
+from harness.programs.etcd import generation
 from quorate.client import Client, methods
 from quorate.proto import rpc_pb2 as rpc
 from tests.ctl.importing import LEASE, LEASE_TTL_S, fill, imported, pairs

@@ -10,9 +10,10 @@ from typing import Any, Final
 
 import pytest
 
-from harness import go, servers
-from harness.cluster import quorate_cluster, wait_until
-from harness.proxies import proxy
+from harness.nodes import servers
+from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.proxies import proxy
+from harness.programs import go
 from quorate.client import Client
 from tests.cluster.guarded import PASSWORD, guarded_cluster
 from tests.conformance.programs import Program, running

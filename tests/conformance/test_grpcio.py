@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import grpc
 import pytest
 
-from harness import servers
-from harness.rpc import Caller, calling, refusal
+from harness.callers.rpc import Caller, calling, refusal
+from harness.nodes import servers
 from quorate.proto import health_pb2, rpc_pb2
 
 

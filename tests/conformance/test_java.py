@@ -9,10 +9,10 @@ from typing import Final
 import httpx
 import pytest
 
-from harness import servers
-from harness.authority import Authority
-from harness.cluster import product_cluster, wait_until
-from harness.rpc import calling
+from harness.callers.rpc import calling
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, wait_until
+from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 

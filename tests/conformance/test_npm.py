@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import pytest
 
-from harness import servers
-from harness.clients import etcdctls
-from harness.cluster import quorate_cluster
+from harness.nodes import servers
+from harness.nodes.cluster import quorate_cluster
+from harness.programs.etcd import etcdctls
 from tests.conformance import npm
 
 EXPECTED: Final[dict[str, Any]] = {

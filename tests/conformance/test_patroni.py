@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import pytest
 
-from harness import servers
-from harness.cluster import quorate_cluster, wait_until
-from harness.secure import secured_cluster
+from harness.nodes import servers
+from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.secure import secured_cluster
 from quorate.client import Client, methods
 from quorate.proto import auth_pb2
 from quorate.proto import rpc_pb2 as rpc

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import pytest
 
-from harness import servers
-from harness.clients import etcdctls
+from harness.nodes import servers
+from harness.programs.etcd import etcdctls
 from tests.cluster.guarded import PASSWORD, Guarded, guarded_cluster
 from tests.conformance import pypi
 

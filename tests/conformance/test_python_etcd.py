@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from harness import etcd as installed
-from harness import servers
-from harness.cluster import product_cluster
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.programs import etcd as installed
 
 etcd = pytest.importorskip("etcd", reason="no python-etcd found: `pip install python-etcd`")
 auth = pytest.importorskip("etcd.auth")

@@ -10,7 +10,8 @@ from typing import Final
 
 import pytest
 
-from harness import reference, servers
+from harness.nodes import servers
+from harness.programs import reference
 from quorate.ctl import quoratectl
 from quorate.ctl.keys import kv_requests
 from quorate.ctl.version_text import version_text

@@ -6,7 +6,7 @@ from typing import Any, Final
 import grpc
 import pytest
 
-from harness.rpc import Caller, refusal
+from harness.callers.rpc import Caller, refusal
 from quorate.proto import rpc_pb2 as rpc
 from tests.conformance.auth_requests import AuthRequests
 from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only, revision_of

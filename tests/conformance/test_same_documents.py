@@ -7,7 +7,7 @@ import httpx
 import pytest
 from google.protobuf.json_format import MessageToJson
 
-from harness.rpc import Caller
+from harness.callers.rpc import Caller
 from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only, revision_of
 from tests.conformance.requests import Requests
 

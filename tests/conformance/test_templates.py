@@ -8,9 +8,9 @@ from typing import Final
 import etcd3gw
 import pytest
 
-from harness import servers
-from harness.clients import etcdctls
-from harness.cluster import wait_until
+from harness.nodes import servers
+from harness.nodes.cluster import wait_until
+from harness.programs.etcd import etcdctls
 
 PREFIX: Final = "/docker/node/"
 RENDER: Final = """

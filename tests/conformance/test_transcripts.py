@@ -10,8 +10,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import clients, reference, servers
-from harness.etcd import generation
+from harness.nodes import servers
+from harness.programs import etcd, reference
+from harness.programs.etcd import generation
 from tests.conformance import gateway, session
 from tests.conformance.conftest import etcd_or_skip
 from tests.conformance.sessions import ALL, GATEWAY, GOLDEN, SUPPORTED, SUPPORTED_GATEWAY
@@ -19,7 +20,7 @@ from tests.conformance.sessions import ALL, GATEWAY, GOLDEN, SUPPORTED, SUPPORTE
 
 def plays() -> Iterator[object]:
     """Each session with each etcdctl that has its flags, against Quorate and against etcd."""
-    for server, client, name in itertools.product(("quorate", "etcd"), clients.RECORDED_WITH, SUPPORTED):
+    for server, client, name in itertools.product(("quorate", "etcd"), etcd.RECORDED_WITH, SUPPORTED):
         if client >= session.read(name).since:
             is_usual = client == reference.GENERATION or (server, client) == ("quorate", "3.5")
             yield pytest.param(server, client, name, marks=() if is_usual else pytest.mark.clients)
@@ -49,7 +50,7 @@ def test_gateway_session_has_the_output_of_real_etcd(product: servers.Product, n
 def test_every_session_has_its_golden_transcripts() -> None:
     missing = [
         f"etcdctl-{client}/{name}"
-        for client in clients.RECORDED_WITH
+        for client in etcd.RECORDED_WITH
         for name in ALL
         if client >= session.read(name).since and not (GOLDEN / f"etcdctl-{client}" / f"{name}.txt").exists()
     ]

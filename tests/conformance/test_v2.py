@@ -11,10 +11,11 @@ from urllib.request import urlopen
 
 import pytest
 
-from harness import etcd, servers
-from harness.clients import etcdctls
-from harness.cluster import product_cluster, wait_until
-from harness.v2 import Asker
+from harness.callers.v2 import Asker
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, wait_until
+from harness.programs import etcd
+from harness.programs.etcd import etcdctls
 from tests.conformance import v2_scenarios as scenarios
 from tests.conformance.v2_commands import COMMANDS
 from tests.conformance.v2_walk import walk

@@ -5,10 +5,11 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from harness import etcd, servers
-from harness.cluster import product_cluster
-from harness.rpc import Caller, calling
-from harness.v2 import Asker
+from harness.callers.rpc import Caller, calling
+from harness.callers.v2 import Asker
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.programs import etcd
 from quorate.proto import rpc_pb2 as rpc
 
 PREFIX = b"/old"

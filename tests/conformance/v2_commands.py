@@ -1,4 +1,4 @@
-"""Command lines of etcdctl 3.4 with ETCDCTL_API=2, in their order. `{1}` is an index, see `harness.v2`."""
+"""Command lines of etcdctl 3.4 with ETCDCTL_API=2, in their order. `{1}` is an index, see `harness.callers.v2`."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""What is asked of etcd's v2 API: by name, the steps that `harness.v2` performs one after the other."""
+"""What is asked of etcd's v2 API: by name, the steps that `harness.callers.v2` performs one after the other."""
 
 from typing import Final
 

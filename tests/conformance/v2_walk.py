@@ -1,4 +1,4 @@
-"""Random requests to a small tree of the v2 API, written as `harness.v2` reads them."""
+"""Random requests to a small tree of the v2 API, written as `harness.callers.v2` reads them."""
 
 from collections.abc import Iterator
 from random import Random

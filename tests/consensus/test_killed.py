@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import servers
-from harness.killing import needs_strace, places, run_killed
+from harness.faults.system_calls import needs_strace, places, run_killed
+from harness.nodes import servers
 from tests.consensus.starting import ENTRIES, SNAPSHOT, TERM, VOTE, begin
 
 pytestmark = [needs_strace, pytest.mark.timeout(300)]

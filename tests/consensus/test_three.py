@@ -18,7 +18,7 @@ import pytest
 import uvloop
 
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown, read_image, until
-from harness.ports import free_port, free_ports
+from harness.nodes.ports import free_port, free_ports
 from quorate.node.places import CONFIG_VARIABLE
 from quorate.node.settings.config import Config, render
 from quorate.proto import rpc_pb2 as rpc

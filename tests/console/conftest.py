@@ -14,9 +14,9 @@ from urllib.request import Request, urlopen
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
-from bench.cases import preload
-from harness.cluster import quorate_cluster
-from harness.ports import free_ports
+from bench.cases.basic import preload
+from harness.nodes.cluster import quorate_cluster
+from harness.nodes.ports import free_ports
 
 WITHIN_MS = 30_000  # generous, because other processes run on the machine
 KEYS = 1_000_000  # in the guarded cluster

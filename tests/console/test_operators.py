@@ -9,10 +9,10 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from harness.cluster import quorate_cluster, wait_until
-from harness.ports import free_port
-from harness.servers import Cluster
-from tests.cluster.test_reverse_proxies import NGINX
+from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.ports import free_port
+from harness.nodes.servers import Cluster
+from tests.cluster.clients.test_reverse_proxies import NGINX
 from tests.console.conftest import TOKENS, Visitor, call, put
 
 PREFIXED = """  server {{

@@ -11,10 +11,10 @@ from urllib.request import Request, urlopen
 import pytest
 from playwright.sync_api import Browser, expect
 
-from harness.authority import Authority
-from harness.cluster import quorate_cluster, wait_until
-from harness.ports import free_port
-from harness.servers import Node
+from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.ports import free_port
+from harness.nodes.servers import Node
+from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from tests.console.conftest import Visitor, call
 

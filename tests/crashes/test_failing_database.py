@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.failing_sqlite import FULL, IO_ERRORS, Failure, failing
+from harness.faults.failing_sqlite import FULL, IO_ERRORS, Failure, failing
 from quorate.storage.db.database import Database, DiskFull
 from quorate.storage.mvcc.hashkv import hash_kv
 from quorate.wire.messages import MAIN_SHIFT

@@ -1,8 +1,8 @@
 """One flipped bit anywhere in the files of a member: it is detected, or it changes nothing.
 
 A member heals detected damage. It replaces the log by an empty one under a new id, and rebuilds the database from the
-log. `tests/cluster/test_healing.py` shows this with real members. `make bit-flips` flips many more bits than the sample
-here.
+log. `tests/cluster/disks/test_healing.py` shows this with real members. `make bit-flips` flips many more bits than the
+sample here.
 """
 
 from __future__ import annotations

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from harness import servers
-from harness.cluster import wait_until
-from harness.etcd import generations
+from harness.nodes import servers
+from harness.nodes.cluster import wait_until
+from harness.programs.etcd import generations
 from quorate.client import Client, methods
 from quorate.client.txn import Txn, put
 from quorate.proto import rpc_pb2 as rpc

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from harness import servers
-from harness.cluster import product_cluster
-from harness.etcd import generation
-from harness.ports import free_port
-from harness.servers import Cluster
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.nodes.ports import free_port
+from harness.nodes.servers import Cluster
+from harness.programs.etcd import generation
 from quorate.client import AsyncClient, Client
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.admin import check

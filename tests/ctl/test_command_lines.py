@@ -10,9 +10,9 @@ from pathlib import Path
 import click
 import pytest
 
-from harness import etcd
 from harness.deadlines import wait_until
-from harness.ports import free_port
+from harness.nodes.ports import free_port
+from harness.programs import etcd
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.flags import GLOBAL
 from quorate.proxy import commands as proxies

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import servers
-from harness.killing import needs_strace, places, run_killed, spread
+from harness.faults.system_calls import needs_strace, places, run_killed, spread
+from harness.nodes import servers
 from quorate.storage.backup import restoration
 from quorate.storage.db import snapshot
 from tests.storage.member import Member

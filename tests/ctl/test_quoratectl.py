@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 from cryptography.hazmat.primitives import serialization
 
-from harness.authority import Authority
+from harness.tls.authority import Authority
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.failures import Failure
 from quorate.ctl.importer.users_and_roles import read_passwords

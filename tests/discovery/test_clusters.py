@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from harness import servers
-from harness.cluster import product_cluster, quorate_cluster, wait_until
-from harness.etcd import generation
-from harness.names import name_server
-from harness.rpc import calling
-from harness.secure import secured_cluster
-from harness.servers import Cluster, Node
+from harness.callers.rpc import calling
+from harness.fakes.dns import name_server
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
+from harness.nodes.secure import secured_cluster
+from harness.nodes.servers import Cluster, Node
+from harness.programs.etcd import generation
 from quorate.client import Client
 from quorate.ctl import quoratectl
 from quorate.proto import rpc_pb2 as rpc

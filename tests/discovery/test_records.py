@@ -3,7 +3,7 @@
 import dns.name
 import pytest
 
-from harness.names import Records, name_server
+from harness.fakes.dns import Records, name_server
 from quorate.discovery import records
 from quorate.discovery.failures import DiscoveryFailed
 from quorate.node import srv

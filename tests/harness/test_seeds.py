@@ -4,15 +4,15 @@ import ast
 
 import pytest
 
-from harness.servers import ROOT
+from harness.nodes.servers import ROOT
 
 UNSEEDED = {"os.urandom", "random.SystemRandom", "uuid.uuid1", "uuid.uuid4"}
 ALLOWED = {
     "harness/seeds.py": "draws the seed of a run",
     "harness/chaos/__main__.py": "draws and prints the default of --seed",
     "harness/fuzzing/__main__.py": "draws and prints the default of --seed",
-    "harness/ports.py": "two runs with one seed must not take the same ports",
-    "harness/processes.py": "two runs with one seed must not mark their processes alike",
+    "harness/nodes/ports.py": "two runs with one seed must not take the same ports",
+    "harness/nodes/processes.py": "two runs with one seed must not mark their processes alike",
 }
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import servers
+from harness.nodes import servers
 
 
 def test_a_directory_without_quorate_is_refused_and_left_unchanged(tmp_path):

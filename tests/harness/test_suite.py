@@ -10,7 +10,7 @@ from textwrap import dedent
 
 import pytest
 
-from harness.servers import ROOT
+from harness.nodes.servers import ROOT
 
 CONFTEST = 'pytest_plugins = ["harness.suite.failures", "harness.suite.replay", "harness.suite.skips"]\n'
 HEAD = """

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from harness import servers
-from harness.authority import Authority
-from harness.cluster import quorate_cluster, wait_until
-from harness.names import name_server
-from harness.proxies import command, proxy
+from harness.fakes.dns import name_server
+from harness.nodes import servers
+from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.proxies import command, proxy
+from harness.tls.authority import Authority
 from quorate.client import Client
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proxy import endpoints

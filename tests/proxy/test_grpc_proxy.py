@@ -14,14 +14,14 @@ import grpc
 import pytest
 from click.testing import CliRunner
 
-from harness import servers
-from harness.authority import Authority
-from harness.cluster import product_cluster, quorate_cluster, wait_until
-from harness.ports import free_port
-from harness.proxies import Proxy, command, proxy
-from harness.rpc import Caller, calling, refusal
-from harness.secure import secured_cluster
-from harness.servers import Cluster
+from harness.callers.rpc import Caller, calling, refusal
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
+from harness.nodes.ports import free_port
+from harness.nodes.proxies import Proxy, command, proxy
+from harness.nodes.secure import secured_cluster
+from harness.nodes.servers import Cluster
+from harness.tls.authority import Authority
 from quorate.client import AsyncClient, Client
 from quorate.client.txn import Txn, get, put, value
 from quorate.node.tls.certificates import Purpose, Subject

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from harness.authority import Authority
-from harness.ports import free_port
-from harness.proxies import command
+from harness.nodes.ports import free_port
+from harness.nodes.proxies import command
+from harness.tls.authority import Authority
 from quorate.client.endpoints import ChannelOptions, parse_all
 from quorate.client.tls import TlsFiles
 from quorate.ctl import quorateutl

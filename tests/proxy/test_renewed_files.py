@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.authority import Authority
-from harness.cluster import quorate_cluster
 from harness.deadlines import wait_until
-from harness.proxies import proxy
+from harness.nodes.cluster import quorate_cluster
+from harness.nodes.proxies import proxy
+from harness.tls.authority import Authority
 from quorate.client import Client, EtcdError, TlsFiles
 from quorate.node.tls.certificates import Purpose, Subject
 

@@ -14,11 +14,11 @@ from typing import Any
 import grpc
 import pytest
 
-from harness import servers
-from harness.cluster import product_cluster, wait_until
-from harness.proxies import Proxy, proxy
-from harness.rpc import Caller, calling
-from harness.servers import Cluster
+from harness.callers.rpc import Caller, calling
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.proxies import Proxy, proxy
+from harness.nodes.servers import Cluster
 from quorate.client import Client
 from quorate.proto import rpc_pb2 as rpc
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.failing_sqlite import failing
+from harness.faults.failing_sqlite import failing
 from quorate.proto import rpc_pb2
 from quorate.storage import commits
 from quorate.storage.db import schema

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.cluster import wait_until
+from harness.nodes.cluster import wait_until
 from quorate.client import Client, OutcomeUnknownError
 from quorate.testing import Cluster, Node, NotReadyError
 

@@ -6,7 +6,7 @@ import asyncio
 import random
 from typing import Final
 
-from harness.chaos.people import TOKEN_TROUBLE
+from harness.chaos.users import TOKEN_TROUBLE
 from quorate.wire import errors
 
 # Rejected before it got a place in the log.

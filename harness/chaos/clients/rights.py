@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from harness.chaos.calls import AsyncCaller, refusal
 from harness.chaos.clients.crowd import UNAUTHORIZED, Crowd, never_sent
-from harness.chaos.people import PASSWORD, TOKEN_TROUBLE, Stranger
+from harness.chaos.users import PASSWORD, TOKEN_TROUBLE, Stranger
 from harness.checking.history import Fate, Kind, Operation
 from harness.checking.rights import NEVER, Grant, Visit
 from quorate.proto import auth_pb2, rpc_pb2

@@ -18,9 +18,9 @@ import grpc
 from harness.chaos.cluster import Battlefield, Member
 from harness.chaos.disks import why_no_disks
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, victim
-from harness.cluster import Service, service_pids
-from harness.servers import Product
-from harness.time import FAKED_WALL_CLOCK, FAKETIME_LIBRARY, time_namespaces
+from harness.nodes.cluster import Service, service_pids
+from harness.nodes.servers import Product
+from harness.programs.faketime import FAKED_WALL_CLOCK, FAKETIME_LIBRARY, time_namespaces
 from quorate.proto import rpc_pb2
 
 TRACER_ENDS_S: Final = 5.0

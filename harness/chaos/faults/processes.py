@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 
-from harness import processes
 from harness.chaos.cluster import Battlefield, Member, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, several, victim
-from harness.cluster import SERVICES, Service, service_pids
+from harness.nodes import processes
+from harness.nodes.cluster import SERVICES, Service, service_pids
 
 KILLS_MAX = 3  # of one service in a row: it may still be starting
 RESTARTED_WITHIN_S = 40.0  # a node restarts a paused service after about 16 s; faults this long occur alone

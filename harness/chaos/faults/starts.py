@@ -14,7 +14,7 @@ from harness.chaos.faults import network
 from harness.chaos.faults.processes import down
 from harness.chaos.faults.registry import anyone_free, fault, several
 from harness.chaos.links import Rule
-from harness.cluster import SERVICES, service_pids
+from harness.nodes.cluster import SERVICES, service_pids
 
 START_S: Final = 3.0  # about the time until a member serves
 

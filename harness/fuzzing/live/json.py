@@ -10,11 +10,11 @@ from typing import Final
 
 from google.protobuf import json_format
 
-from harness import servers
 from harness.fuzzing.live.node import ANSWER_S_MAX, live, rest_of
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers.json import filled
+from harness.nodes import servers
 from quorate.api.http.gateway.routes import ROUTES
 from quorate.wire import errors
 

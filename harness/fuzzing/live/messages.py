@@ -8,8 +8,8 @@ from typing import Final
 
 from hpack import Decoder
 
-from harness import floods
 from harness.fakes.http2_peer import message
+from harness.faults import floods
 from harness.fuzzing.live.node import live
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.octets import Octets

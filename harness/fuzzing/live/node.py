@@ -10,10 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from harness import servers
-from harness.cluster import SERVICES, quorate_cluster, service_pids, wait_until
-from harness.rpc import Caller
-from harness.servers import Node
+from harness.callers.rpc import Caller
+from harness.nodes import servers
+from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids, wait_until
+from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 
 ANSWER_S_MAX: Final = 20.0  # generous, for a busy machine

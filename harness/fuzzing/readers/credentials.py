@@ -19,9 +19,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.utils import CryptographyDeprecationWarning
 
-from harness.authority import Authority
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets, odd
+from harness.tls.authority import Authority
 from quorate.api.credentials.token_settings import JwtSettings, parse_auth_token
 from quorate.api.credentials.tokens import JsonWebTokens
 from quorate.ctl.files.certificates import cert

@@ -12,7 +12,7 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import cast
 
-from harness.failing_sqlite import Failure, failing
+from harness.faults.failing_sqlite import Failure, failing
 from harness.simulation.whole.config import NodeKnobs, peer_url
 from harness.simulation.whole.faults.versions import OLD
 from harness.simulation.whole.network import SimNetwork, Weather

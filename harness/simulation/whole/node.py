@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
-from harness.failing_sqlite import FULL, IO_ERRORS, Failure
+from harness.faults.failing_sqlite import FULL, IO_ERRORS, Failure
 from harness.simulation.whole.config import NodeKnobs, make_config, peer_url
 from harness.simulation.whole.courier import SimSnapshots, write_image
 from harness.simulation.whole.faults.bit_flips import Asking, Waits

@@ -8,8 +8,8 @@ from collections import Counter
 
 import pytest
 
-from bench import messages
-from harness.cluster import quorate_cluster
+from bench.generator import messages
+from harness.nodes.cluster import quorate_cluster
 from quorate.api.metrics import profiles
 from quorate.wire import varints
 

@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 from prometheus_client import CollectorRegistry
 
-from harness.cluster import quorate_cluster
+from harness.nodes.cluster import quorate_cluster
 from quorate.api.calls.dispatch import NO_CONTEXT, Calls, Route, StreamRoute
 from quorate.api.metrics import timing
 

@@ -10,8 +10,8 @@ import grpc
 import pytest
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as collector
 
-from harness.cluster import quorate_cluster
-from harness.rpc import calling
+from harness.callers.rpc import calling
+from harness.nodes.cluster import quorate_cluster
 from quorate.proto import rpc_pb2 as rpc
 
 EXPORT = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 import grpc.aio
 import pytest
 
-from harness import floods
 from harness.fakes.calls import FakeCalls
+from harness.faults import floods
 from quorate.api.calls import identities as callers
 from quorate.api.http import asgi
 from quorate.api.http.gateway.application import Gateway

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from harness import floods
+from harness.faults import floods
 from quorate.api.http.asgi import Receive, Scope, Send, read_body, respond, until_gone
 from quorate.api.http2 import frames
 from quorate.api.http2.limits import Limits

@@ -15,7 +15,7 @@ import grpc.aio
 import httpx
 import pytest
 
-from harness.authority import DAY, Authority
+from harness.tls.authority import DAY, Authority
 from quorate.api.calls.dispatch import Context, Route
 from quorate.api.calls.protocols import Done
 from quorate.api.http2 import frames

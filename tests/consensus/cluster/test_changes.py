@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.fakes.neighbours import until
-from harness.ports import free_port
+from harness.nodes.ports import free_port
 from quorate.node.tls import certificates
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors, levels

@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 import uvloop
 
-from harness.authority import DAY, Authority
 from harness.fakes.neighbours import until
+from harness.tls.authority import DAY, Authority
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.connections import listen
 from quorate.consensus.peers.frames import PeerMessage

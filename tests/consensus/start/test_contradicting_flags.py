@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from harness.servers import ROOT
+from harness.nodes.servers import ROOT
 from quorate.consensus.members.membership import Meta
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap, restored_log

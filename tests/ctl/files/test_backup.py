@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from harness import seeds, servers
-from harness.rpc import calling
+from harness import seeds
+from harness.callers.rpc import calling
+from harness.nodes import servers
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.member_list import Known
 from quorate.ctl.quorateutl import main

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from harness import servers
-from harness.cluster import product_cluster
-from harness.servers import Cluster, Node
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.nodes.servers import Cluster, Node
 from quorate.client import Client, CompactedError, EtcdError, methods
 from quorate.client.txn import Txn, put
 from quorate.ctl import quoratectl

@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from harness import seeds, servers
-from harness.authority import Authority
-from harness.cluster import SERVICES, product_cluster, restart_service, wait_until
-from harness.ports import free_port
-from harness.secure import client_flags, issue, secured_cluster
-from harness.servers import Cluster
+from harness import seeds
+from harness.nodes import servers
+from harness.nodes.cluster import SERVICES, product_cluster, restart_service, wait_until
+from harness.nodes.ports import free_port
+from harness.nodes.secure import client_flags, issue, secured_cluster
+from harness.nodes.servers import Cluster
+from harness.tls.authority import Authority
 from quorate.client import Client, methods
 from quorate.client.tls import TlsFiles
 from quorate.ctl.importer.progress_mark import Mark, Phase

@@ -9,9 +9,10 @@ from typing import cast
 
 import pytest
 
-from harness import seeds, servers
-from harness.cluster import product_cluster
-from harness.servers import Cluster
+from harness import seeds
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster
+from harness.nodes.servers import Cluster
 from quorate.client import AsyncClient, OutcomeUnknownError, methods
 from quorate.client.methods import A, Method, Q
 from quorate.client.txn import put

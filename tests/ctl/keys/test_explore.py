@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import quorate_cluster
+from harness.nodes.cluster import quorate_cluster
 from quorate.client import Client
 from quorate.ctl import quoratectl
 

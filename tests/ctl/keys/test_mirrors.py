@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from harness import servers
-from harness.cluster import product_cluster, quorate_cluster, wait_until
-from harness.names import name_server
-from harness.secure import secured_cluster
-from harness.servers import Cluster
+from harness.fakes.dns import name_server
+from harness.nodes import servers
+from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
+from harness.nodes.secure import secured_cluster
+from harness.nodes.servers import Cluster
 from quorate.client import Client
 from quorate.ctl import quoratectl
 from quorate.node import srv

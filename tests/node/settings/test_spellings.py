@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import reference
+from harness.programs import reference
 from quorate.node.settings import config, flags, sources, validation
 from quorate.node.settings.flags import FLAGS
 

@@ -12,8 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from harness.authority import DAY, Authority
-from harness.handshakes import shake
+from harness.tls.authority import DAY, Authority
+from harness.tls.handshakes import shake
 from quorate.api.port.tls import ALPN
 from quorate.node.settings.config import Config
 from quorate.node.tls import certificates, checks, contexts, policy

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from harness.handshakes import shake
+from harness.tls.handshakes import shake
 from quorate.node.settings.config import Config
 from quorate.node.tls import contexts, policy
 from quorate.node.tls.certificates import Issued

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from harness.etcd import newest_tool
+from harness.programs.etcd import newest_tool
 from quorate.ctl.files.bbolt import BboltFile
 from quorate.storage.bbolt.writer import LEAF_BYTES, PAGE_BYTES, File, bucket_of
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from harness.failing_sqlite import IO_ERRORS, Failure, failing
+from harness.faults.failing_sqlite import IO_ERRORS, Failure, failing
 from quorate.node.disk import space
 from quorate.storage.db import schema
 from quorate.storage.db.database import DiskFull

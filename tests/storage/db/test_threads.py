@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from harness import seeds
-from harness.failing_sqlite import CHECKPOINT, LOCKED, UNLOCKED, Failure, failing
+from harness.faults.failing_sqlite import CHECKPOINT, LOCKED, UNLOCKED, Failure, failing
 from quorate.storage.db import schema
 from quorate.storage.db.database import Database
 from quorate.storage.db.vacuum import Vacuum

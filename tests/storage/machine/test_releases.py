@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import releases, seeds, servers
+from harness import seeds
+from harness.nodes import releases, servers
 from harness.random_log import RandomLog
 from quorate.api.v3rpc import lease_commands
 from quorate.storage.machine.apply import AUTH_COMMANDS

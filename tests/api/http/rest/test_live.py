@@ -10,8 +10,8 @@ from typing import Any
 import httpx
 import pytest
 
-from harness.cluster import kill_service, quorate_cluster, wait_restarted, wait_until
-from harness.servers import Node
+from harness.nodes.cluster import kill_service, quorate_cluster, wait_restarted, wait_until
+from harness.nodes.servers import Node
 
 
 @dataclass

@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from harness import seeds
-from harness.cluster import quorate_cluster, service_pid
+from harness.nodes.cluster import quorate_cluster, service_pid
 from quorate.api.http.rest.names import Cursor
 
 OPEN = {("POST", "/v1/session"), ("GET", "/v1/me")}

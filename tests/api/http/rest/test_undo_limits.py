@@ -3,7 +3,7 @@
 import httpx
 import pytest
 
-from harness.cluster import quorate_cluster
+from harness.nodes.cluster import quorate_cluster
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from typing import Any, cast
 import httpx
 import pytest
 
+from harness.callers.v2 import Line
 from harness.fakes.v2_store import FakeV2Store
-from harness.v2 import Line
 from quorate.api.calls.protocols import Done, Metadata
 from quorate.api.http.v2.access import Access
 from quorate.api.http.v2.auth import Auth

@@ -1,6 +1,6 @@
 //go:build tools
 
-// Names the programs that harness/etcd.py builds from the same module list.
+// Names the programs that harness/programs/etcd.py builds from the same module list.
 package main
 
 import (

@@ -1,0 +1,1 @@
+"""The cases of the benchmark: what each measures, and its goals."""

@@ -1,0 +1,50 @@
+"""The cases without load: the memory of an empty node, and the duration of one command."""
+
+import statistics
+import subprocess
+import sys
+import time
+from typing import Final
+
+from bench.cases.basic import MIB, Case, Context, Figures, Goal
+from harness.nodes import servers
+
+SETTLED_S: Final = 3.0  # after the start, until garbage has been collected
+COMMANDS: Final = 7
+
+
+def empty_node(context: Context) -> Figures:
+    """The private memory of an empty node."""
+    with servers.running(context.product, 1, context.parent) as cluster:
+        cluster.stop()  # the first start of a version may have compiled its modules
+        cluster.start()
+        time.sleep(SETTLED_S)
+        used = cluster.usage()
+    return {"private_mib": used.private_bytes / MIB, "pss_mib": used.pss_bytes / MIB}
+
+
+def command(context: Context) -> Figures:
+    """`quoratectl put` as a whole process, against either server."""
+    with servers.running(context.product, 1, context.parent) as cluster:
+        put = [
+            sys.executable,
+            "-m",
+            "quorate.ctl.start",
+            "--endpoints",
+            cluster.nodes[0].endpoint,
+            "put",
+            "k",
+            "v",
+        ]
+        times = []
+        for _ in range(COMMANDS):
+            began = time.perf_counter()
+            subprocess.run(put, check=True, capture_output=True)
+            times.append(time.perf_counter() - began)
+    return {"took_s": statistics.median(times)}
+
+
+FOOTPRINT_CASES: Final = (
+    Case("empty", "an empty node: private memory", empty_node, (Goal("private_mib", at_most=80, own=True),)),
+    Case("command", "`quoratectl put`, the whole process", command, (Goal("took_s", at_most=0.12, own=True),)),
+)

@@ -1,0 +1,1 @@
+"""Faults for single tests: failing writes, kills at system calls, floods of frames."""

@@ -1,0 +1,1 @@
+"""Real nodes and clusters of Quorate or etcd: started on free ports, broken on purpose, ended by pid."""

@@ -1,0 +1,54 @@
+"""Earlier commits of this repository, so that their members can run beside those of this tree."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from harness.nodes import servers
+from harness.nodes.servers import ROOT, NotInstalledError, Product
+
+FIRST: Final = "506c74f"  # 0.1.0
+SECOND: Final = "0927024"  # 0.2.0
+ALL: Final = (FIRST, SECOND)
+PLACE: Final = ROOT / "build" / "releases"
+
+
+def release(commit: str) -> Product:
+    """Quorate as a commit contains it. Its files stay in `build/releases`. NotInstalledError if this clone lacks it."""
+    directory = PLACE / commit
+    if not directory.exists():
+        _unpack(commit, directory)
+    return replace(servers.quorate(directory), version=commit)
+
+
+def states(product: Product, database: Path, cluster_version: str, payloads: list[bytes]) -> list[str]:
+    """The states after each log entry, as the state machine of a release applies them (`harness.state_machine`)."""
+    done = subprocess.run(
+        [sys.executable, "-P", str(servers.ROOT / "harness" / "state_machine.py"), str(database), cluster_version],
+        input="\n".join(payload.hex() for payload in payloads),
+        env={**os.environ, **product.environment},
+        stdout=subprocess.PIPE,
+        text=True,
+        check=True,
+    )
+    return done.stdout.splitlines()
+
+
+def _unpack(commit: str, directory: Path) -> None:
+    packed = subprocess.run(["git", "-C", str(ROOT), "archive", commit], capture_output=True, check=False)
+    if packed.returncode:
+        raise NotInstalledError(f"commit {commit} is needed: clone the repository with its history")
+    PLACE.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=PLACE) as place:
+        files = Path(place) / "files"
+        files.mkdir()
+        subprocess.run(["tar", "-x", "-C", str(files)], input=packed.stdout, check=True)
+        with suppress(OSError):  # another process was faster
+            files.rename(directory)

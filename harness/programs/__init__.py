@@ -1,0 +1,1 @@
+"""Finds or builds the programs that tests need: etcd, Go's clients, faketime."""

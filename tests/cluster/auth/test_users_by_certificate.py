@@ -1,0 +1,226 @@
+"""Users without a password: on gRPC and below /v1, the common name of a verified certificate identifies the caller."""
+
+import http.client
+import json
+import ssl
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from itertools import product
+from pathlib import Path
+
+import grpc
+import httpx
+import pytest
+from google.protobuf.message import Message
+from websockets.exceptions import InvalidStatus
+from websockets.sync.client import connect
+
+from harness.callers.rpc import refusal
+from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.proxies import proxy
+from harness.nodes.servers import Node
+from harness.tls.authority import Authority
+from quorate.node.tls.certificates import Purpose, Subject
+from quorate.proto import auth_pb2, rpc_pb2
+from quorate.wire import errors
+
+TIMEOUT_S = 20.0
+ALICE = rpc_pb2.AuthUserAddRequest(name="alice", options={"no_password": True})  # type: ignore[arg-type]
+A_TO_B = auth_pb2.Permission(permType=auth_pb2.Permission.READWRITE, key=b"a", range_end=b"b")
+
+
+@dataclass
+class Door:
+    """A node that requires client certificates, and channels by the common name of their certificate."""
+
+    node: Node
+    authority: Authority
+
+    def call(self, name: str, method: str, request: Message, *metadata: tuple[str, str]) -> bytes:
+        """Make a call as the user named in a certificate. Raises grpc.RpcError."""
+        certificate, key = self._files(name)
+        credentials = grpc.ssl_channel_credentials(
+            self.authority.ca_file.read_bytes(), Path(key).read_bytes(), Path(certificate).read_bytes()
+        )
+        with grpc.secure_channel(self.node.endpoint, credentials) as channel:
+            answer: bytes = channel.unary_unary(f"/etcdserverpb.{method}")(
+                request.SerializeToString(), timeout=TIMEOUT_S, metadata=metadata
+            )
+            return answer
+
+    def post(self, name: str, path: str) -> tuple[int, str]:
+        """POST {} over HTTP/1.1 as the user named in a certificate. Returns status and message."""
+        context = self.context(name)
+        host, _, port = self.node.endpoint.rpartition(":")
+        connection = http.client.HTTPSConnection(host, int(port), timeout=TIMEOUT_S, context=context)
+        try:
+            connection.request("POST", path, '{"key":"YQ=="}')
+            answer = connection.getresponse()
+            text = answer.read().decode()
+        finally:
+            connection.close()
+        return answer.status, json.loads(text)["message"] if text.startswith("{") else text
+
+    def browser(self, name: str, http2: bool = False) -> httpx.Client:
+        """A client of /v1 with this certificate."""
+        url = f"https://{self.node.endpoint}/v1"
+        return httpx.Client(base_url=url, verify=self.context(name), timeout=TIMEOUT_S, http2=http2)
+
+    def context(self, name: str) -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=str(self.authority.ca_file))
+        context.load_cert_chain(*self._files(name))
+        return context
+
+    def _files(self, name: str) -> tuple[str, str]:
+        certificate, key, _ = self.authority.files(name, Subject(name), Purpose.CLIENT)
+        return certificate, key
+
+
+def fails(call: Callable[[], object]) -> str:
+    with pytest.raises(grpc.RpcError) as failure:
+        call()
+    return refusal(failure.value)[1]
+
+
+@pytest.fixture(scope="module")
+def door(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Door]:
+    directory = tmp_path_factory.mktemp("certificates")
+    authority = Authority(directory, "good")
+    certificate, key, _ = authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
+    with quorate_cluster(1, ready=False) as cluster:
+        node = cluster.nodes[0]
+        url = f"https://{node.endpoint}"
+        node.flags += (f"--cert-file={certificate}", f"--key-file={key}", "--bcrypt-cost=4", "--client-cert-auth")
+        node.flags += (f"--trusted-ca-file={authority.ca_file}",)
+        node.flags += (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+        node.start()
+        made = Door(node, authority)
+        wait_until(lambda: _serves(made), "the node serves")
+        for method, request in (
+            ("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="root", password="secret")),
+            ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")),
+            ("Auth/UserAdd", ALICE),
+            ("Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="a")),
+            ("Auth/RoleGrantPermission", rpc_pb2.AuthRoleGrantPermissionRequest(name="a", perm=A_TO_B)),
+            ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="alice", role="a")),
+            ("Auth/AuthEnable", rpc_pb2.AuthEnableRequest()),
+        ):
+            made.call("setup", method, request)
+        yield made
+
+
+def _serves(door: Door) -> bool:
+    try:
+        door.call("setup", "KV/Range", rpc_pb2.RangeRequest(key=b"a"))
+    except grpc.RpcError:
+        return False
+    return True
+
+
+def test_a_certificate_identifies_its_user(door: Door) -> None:
+    door.call("alice", "KV/Put", rpc_pb2.PutRequest(key=b"a", value=b"1"))
+    outside = rpc_pb2.PutRequest(key=b"z", value=b"1")
+    assert fails(lambda: door.call("alice", "KV/Put", outside)) == errors.PERMISSION_DENIED.text
+    assert fails(lambda: door.call("alice", "Auth/UserList", rpc_pb2.AuthUserListRequest())) == (
+        errors.PERMISSION_DENIED.text
+    )
+    door.call("root", "Auth/UserList", rpc_pb2.AuthUserListRequest())
+
+
+def test_a_certificate_without_a_user_permits_only_the_member_list(door: Door) -> None:
+    request = rpc_pb2.RangeRequest(key=b"a")
+    assert fails(lambda: door.call("stranger", "KV/Range", request)) == errors.PERMISSION_DENIED.text
+    door.call("stranger", "Cluster/MemberList", rpc_pb2.MemberListRequest())
+    door.call("stranger", "Auth/AuthStatus", rpc_pb2.AuthStatusRequest())
+
+
+def test_a_token_wins_over_a_certificate_and_an_invalid_one_fails(door: Door) -> None:
+    login = rpc_pb2.AuthenticateRequest(name="root", password="secret")
+    token = rpc_pb2.AuthenticateResponse.FromString(door.call("alice", "Auth/Authenticate", login)).token
+    door.call("alice", "KV/Put", rpc_pb2.PutRequest(key=b"z", value=b"1"), ("token", token))
+    for name in ("alice", "root", "stranger"):
+        for call in ("KV/Put", "KV/Range"):
+            request = rpc_pb2.PutRequest(key=b"a") if call == "KV/Put" else rpc_pb2.RangeRequest(key=b"a")
+            refused = fails(lambda: door.call(name, call, request, ("token", "nonsense.1")))  # noqa: B023 - called at once
+            assert refused == errors.INVALID_AUTH_TOKEN.text
+
+
+def test_a_revoked_permission_ends_for_certificates_too(door: Door) -> None:
+    put = rpc_pb2.PutRequest(key=b"a", value=b"1")
+    door.call("alice", "KV/Put", put)
+    door.call("root", "Auth/UserRevokeRole", rpc_pb2.AuthUserRevokeRoleRequest(name="alice", role="a"))
+    assert fails(lambda: door.call("alice", "KV/Put", put)) == errors.PERMISSION_DENIED.text
+    door.call("root", "Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="alice", role="a"))
+    door.call("alice", "KV/Put", put)
+
+
+def test_a_certificate_identifies_its_user_below_v1(door):
+    with door.browser("alice") as alice:
+        assert alice.get("/me").json()["name"] == "alice"
+        assert [alice.put(f"/keys/{key}", content="1").is_success for key in "az"] == [True, False]
+        for path in ("/keys?prefix=a", "/history/a", "/tree", "/watch?wait=0"):
+            assert alice.get(path).status_code == 200, path
+        assert alice.get("/keys/a", headers={"Authorization": "nonsense.1"}).status_code == 401
+        assert alice.get("/keys/a", headers={"X-Forwarded-For": "10.0.0.1"}).status_code == 401
+
+
+def test_a_page_of_another_origin_cannot_use_the_certificate(door):
+    own = {"Origin": f"https://{door.node.endpoint}", "Sec-Fetch-Site": "same-origin"}
+    foreign = [{"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site"}]
+    foreign += [{"Origin": origin} for origin in ("https://evil.example", "null", f"http://{door.node.endpoint}")]
+    with door.browser("root") as root:
+        assert root.put("/keys/a", content="1", headers=own).is_success
+        paths = root.get(f"https://{door.node.endpoint}/openapi.json").json()["paths"]
+        routes = [(method, path[3:]) for path, item in paths.items() if path.startswith("/v1/") for method in item]
+        assert {403} == {root.request(*route, headers=headers).status_code for route in routes for headers in foreign}
+
+
+def test_the_gateway_rejects_certificates_with_a_common_name(door: Door) -> None:
+    status, text = door.post("alice", "/v3/kv/range")
+    assert status == 400
+    assert "CommonName of client sending a request against gateway will be ignored" in text
+
+
+def test_a_page_of_another_origin_reaches_no_api_with_the_certificate(door):
+    """Forms, `no-cors` fetches, images, EventSource and WebSocket need no permission from a preflight."""
+    page = {"User-Agent": "Mozilla/5.0", "Content-Type": "text/plain"}
+    foreign = [{"Origin": "https://evil.example"}, {"Origin": "null"}, {"Sec-Fetch-Site": "cross-site"}]
+    requests = [("POST", path) for path in ("/v1/txn", "/v1/defragment", "/v2/keys/a", "/v3/kv/put", "/v3beta/kv/put")]
+    requests += [("GET", path) for path in ("/v1/watch", "/v1/processes/api/profile", "/v2/keys/a", "//v2/keys/a")]
+    base = f"https://{door.node.endpoint}"
+    door.call("root", "Auth/AuthDisable", rpc_pb2.AuthDisableRequest())  # the certificate alone admits a client
+    try:
+        for http2, headers in product((False, True), foreign):
+            with door.browser("root", http2) as root:
+                for method, path in requests:
+                    answer = root.request(method, base + path, headers=page | headers)
+                    assert (answer.status_code, "your" in answer.text) == (403, True), (path, headers, answer.text)
+                linked = root.get(f"{base}/", headers=page | headers | {"Accept": "text/html"}, follow_redirects=True)
+                assert linked.is_success
+                for own in (page | {"Origin": base, "Sec-Fetch-Site": "same-origin"}, {}):
+                    assert root.post(f"{base}/v3/kv/range", json={"key": "YQ=="}, headers=own).is_success
+        watch = partial(connect, f"wss://{door.node.endpoint}/v3/watch", ssl=door.context("root"), proxy=None)
+        as_page = partial(watch, user_agent_header=page["User-Agent"])
+        with pytest.raises(InvalidStatus, match="403"), as_page(origin="https://evil.example"):
+            pass
+        with as_page(origin=base) as own_page, watch(origin="http://localhost") as library:  # they send any origin
+            assert own_page.response.status_code == library.response.status_code == 101
+    finally:
+        door.call("root", "Auth/AuthEnable", rpc_pb2.AuthEnableRequest())
+
+
+def test_the_peer_port_and_the_proxies_lend_no_identity(door, tmp_path):
+    cert, key, _ = door.authority.files("proxy", Subject("", ("localhost",)), Purpose.CLIENT)
+    start = ("start", f"--endpoints=https://{door.node.endpoint}")
+    dialling = (f"--cacert={door.authority.ca_file}", f"--cert={cert}", f"--key={key}")
+    with proxy(tmp_path, "gateway", *start) as gateway, proxy(tmp_path, "grpc-proxy", *start, *dialling) as forwarder:
+        with httpx.Client(verify=door.context("alice")) as alice:
+            assert alice.get(f"https://{gateway.endpoint}/v1/me").json()["name"] == "alice"
+        with httpx.Client(verify=door.authority.dialler()) as guest, pytest.raises(httpx.TransportError):
+            guest.get(f"https://{gateway.endpoint}/v1/me")
+        for endpoint, http2 in product((forwarder.endpoint, f"127.0.0.1:{door.node.peer_port}"), (False, True)):
+            with httpx.Client(http1=not http2, http2=http2) as guest, suppress(httpx.TransportError):
+                answer = guest.get(f"http://{endpoint}/v1/me")
+                assert "has_leader" not in answer.text, endpoint

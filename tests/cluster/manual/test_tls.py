@@ -1,0 +1,24 @@
+"""The commands of docs/tls.md, run unchanged except for the ports."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from harness.nodes import document
+from harness.programs.etcd import etcdctls
+
+
+@pytest.mark.skipif(not etcdctls() or shutil.which("curl") is None, reason="etcdctl or curl is not installed")
+def test_the_documented_tls_commands_work(tmp_path: Path) -> None:
+    certificates, node, clients, *_update = [
+        block.text for block in document.blocks("tls.md", "Certificates") if block.language == "sh"
+    ]
+    with document.shell(tmp_path) as shell:
+        assert shell.run(certificates).count("good for") == 3
+        shell.start(node)
+        shell.wait_ready()
+        told = shell.run(clients)
+    assert told.startswith("OK\nfoo\nbar\n")
+    assert '"health":"true"' in told
+    assert '"name":"m1"' in told

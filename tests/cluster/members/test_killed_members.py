@@ -1,0 +1,160 @@
+"""kill -9 during membership changes and while an image is sent to a follower. After all nodes are restarted, the
+cluster continues without an operator, and no acknowledged write is lost.
+"""
+
+from __future__ import annotations
+
+import itertools
+import random
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+import pytest
+
+from harness import seeds
+from harness.checking.traffic import Traffic, traffic
+from harness.faults.system_calls import Place, killing, needs_strace
+from harness.nodes import members, servers
+from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
+from harness.nodes.servers import Cluster, Node
+from tests.cluster.failures.test_catching_up import SMALL_SEGMENTS, images_received, same_everywhere, write_much
+from tests.cluster.failures.test_nothing_lost import judged, more
+
+pytestmark = pytest.mark.timeout(400)
+OPERATIONS_BETWEEN = 60
+DELAY_S_MAX = 0.05  # within this time a membership change is proposed, written, sent and committed
+KILLED_WITHIN_S = 120.0  # under strace, on a busy machine
+IMAGE_WRITES = 12_000
+NUMBERS = itertools.count(1)  # of new members
+
+# Steps of a follower's consensus and storage when an image arrives: receive and sync the file, restart the
+# membership and the log from it, replace the database.
+INSTALLING = (
+    *(Place("rename", nth) for nth in (1, 2, 3, 5)),
+    *(Place("fsync", nth) for nth in (1, 2, 4, 6, 9)),
+    *(Place("unlink", nth) for nth in (2, 4)),
+)
+
+
+def killed_during(change: Callable[[], None], victim: Node, dice: random.Random) -> None:
+    """Kill a node soon after the change was requested, restart it, and complete the change."""
+    changing = threading.Thread(target=change)
+    changing.start()
+    time.sleep(dice.random() * DELAY_S_MAX)
+    victim.kill()
+    victim.start()
+    changing.join()
+
+
+def a_killed(cluster: Cluster, whom: str, newcomer: Node | None = None) -> Node:
+    leader = cluster.leader()
+    if whom == "newcomer":
+        assert newcomer is not None
+        return newcomer
+    return leader if whom == "leader" else next(n for n in cluster.nodes if n not in (leader, newcomer))
+
+
+def settled(cluster: Cluster, crowd: Traffic) -> None:
+    more(crowd, OPERATIONS_BETWEEN, "after the kill")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    """Three members. Each test adds a fourth one, and one leaves again."""
+    with quorate_cluster(3) as cluster:
+        yield cluster
+
+
+def newcomer(cluster: Cluster) -> Node:
+    return servers.newcomer(cluster, f"newcomer{next(NUMBERS)}")
+
+
+@pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("learner", [True, False], ids=["learner", "voter"])
+def test_a_member_is_added_although_another_is_killed(cluster: Cluster, learner: bool, whom: str) -> None:
+    seed = seeds.drawn()
+    with traffic(cluster.endpoints) as crowd:
+        more(crowd, OPERATIONS_BETWEEN, "before")
+        node = newcomer(cluster)
+        victim = a_killed(cluster, whom)
+        by = next(other for other in cluster.nodes if other is not victim)
+        killed_during(lambda: members.add(by, node.peer_url, learner=learner), victim, random.Random(seed))
+        settled(cluster, crowd)
+        cluster.nodes.append(node)
+        node.start()
+        if learner:
+            members.promote(by, node.peer_url)
+        node.wait_ready(members.WITHIN_S)
+        settled(cluster, crowd)
+        judged(cluster, crowd)
+    members.shrink(cluster, node)
+
+
+@pytest.mark.parametrize("whom", ["leader", "newcomer"])
+def test_a_learner_is_promoted_although_a_member_is_killed(cluster: Cluster, whom: str) -> None:
+    seed = seeds.drawn()
+    with traffic(cluster.endpoints) as crowd:
+        more(crowd, OPERATIONS_BETWEEN, "before")
+        node = newcomer(cluster)
+        members.add(cluster.nodes[0], node.peer_url, learner=True)
+        node.start()
+        victim = a_killed(cluster, whom, node)
+        by = next(other for other in cluster.nodes if other is not victim)
+        cluster.nodes.append(node)
+        killed_during(lambda: members.promote(by, node.peer_url), victim, random.Random(seed))
+        node.wait_ready(members.WITHIN_S)
+        settled(cluster, crowd)
+        judged(cluster, crowd)
+    members.shrink(cluster, node)
+
+
+@pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("removed", ["the killed", "another"])
+def test_a_member_is_removed_although_another_is_killed(cluster: Cluster, removed: str, whom: str) -> None:
+    seed = seeds.drawn()
+    members.grow(cluster, cluster.nodes[0], f"newcomer{next(NUMBERS)}")
+    with traffic(cluster.endpoints) as crowd:
+        more(crowd, OPERATIONS_BETWEEN, "before")
+        victim = a_killed(cluster, whom)
+        rest = [node for node in cluster.nodes if node is not victim]
+        gone, by = (victim, rest[0]) if removed == "the killed" else (rest[1], rest[0])
+        crowd.leave(gone.endpoint)
+        killed_during(lambda: members.remove(by, gone.peer_url), victim, random.Random(seed))
+        wait_until(lambda: members.has_ended(gone), "the removed member ends", members.WITHIN_S)
+        cluster.nodes.remove(gone)
+        gone.kill()
+        settled(cluster, crowd)
+        judged(cluster, crowd)
+
+
+def killed_at(node: Node, place: Place) -> None:
+    """Start a node that kills one of its services at a certain point. Then kill the whole node and restart it."""
+    product = node.product
+    node.product = replace(product, command=tuple(killing(place, *product.command)))
+    begins = node.log_path.stat().st_size
+    node.start()
+
+    def is_reached_or_past() -> bool:
+        return b"terminated by SIGKILL" in node.log_path.read_bytes()[begins:] or images_received(node) > 0
+
+    wait_until(is_reached_or_past, f"{place} is reached, or the image is there", KILLED_WITHIN_S)
+    node.kill()
+    node.product = product
+    node.start()
+    node.wait_ready()
+
+
+@needs_strace
+def test_a_follower_killed_at_any_point_of_a_transfer_gets_its_image() -> None:
+    product = servers.quorate()
+    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
+    with product_cluster(product, 3, "--snapshot-catchup-entries", "20") as cluster:
+        follower = next(node for node in cluster.nodes if node is not cluster.leader())
+        others = [node for node in cluster.nodes if node is not follower]
+        for place in random.Random(seeds.fixed(4)).sample(INSTALLING, 2):
+            follower.kill()
+            write_much(others[0], IMAGE_WRITES)
+            killed_at(follower, place)
+            same_everywhere(cluster)
