@@ -10,7 +10,6 @@ from typing import Final, Self
 
 from quorate.client import election
 from quorate.client import history as past
-from quorate.client.attempts import FOREVER
 from quorate.client.connection import Connection
 from quorate.client.election import AsyncElection
 from quorate.client.endpoints import ChannelOptions, parse_all
@@ -23,6 +22,7 @@ from quorate.client.namespace import NamespacedConnection
 from quorate.client.ranges import Key, as_bytes, prefix_range
 from quorate.client.requests import watch_request
 from quorate.client.tls import TlsFiles
+from quorate.client.transport.attempts import FOREVER
 
 # names of 0.1.0
 from quorate.client.txn import Txn as Txn

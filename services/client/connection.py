@@ -9,17 +9,18 @@ from typing import Final, Self, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from quorate.client import attempts, errors, methods
-from quorate.client.attempts import FOREVER, RETRY_S, Ask, seconds_until
-from quorate.client.calls import Call, Lost
+from quorate.client import errors, methods
 from quorate.client.endpoints import ChannelOptions, Endpoint
 from quorate.client.errors import ClosedError, EtcdError
 
 # names of 0.1.0
 from quorate.client.errors import OutcomeUnknownError as OutcomeUnknownError
 from quorate.client.methods import A, Method, Q
-from quorate.client.pool import Pool
 from quorate.client.tls import TlsFiles
+from quorate.client.transport import attempts
+from quorate.client.transport.attempts import FOREVER, RETRY_S, Ask, seconds_until
+from quorate.client.transport.calls import Call, Lost
+from quorate.client.transport.pool import Pool
 from quorate.proto import rpc_pb2 as rpc
 
 T = TypeVar("T", bound=Message)

@@ -1,6 +1,6 @@
 """Write what is derived from the asynchronous client: `python -m quorate.client.generate [--check]`.
 
-`sync_calls.py` has every call once more without `async`, so that both clients have the same names, options and
+`blocking/calls.py` has every call once more without `async`, so that both clients have the same names, options and
 docstrings. docs/client-reference.md has the docstrings as a page.
 """
 
@@ -13,7 +13,7 @@ from typing import Final
 
 HERE: Final = Path(__file__).resolve().parent
 SOURCES: Final = ("requests.py", "everyday.py", "aio.py")
-TARGET: Final = HERE / "sync_calls.py"
+TARGET: Final = HERE / "blocking" / "calls.py"
 PAGE: Final = HERE.parents[1] / "docs" / "client-reference.md"
 # These are written by hand in sync.py: they call the user's own functions, or take and return what belongs to a thread.
 BY_HAND: Final = frozenset({"close", "election", "lease", "lock", "lock_on", "namespace", "update"})
@@ -74,7 +74,10 @@ def generated() -> str:
         for node in ast.walk(tree):
             if isinstance(node, ast.ClassDef) and node.name.startswith("Async"):
                 methods += [without_async(each) for each in node.body if is_call(each)]
-    imports += ["from quorate.client.held import View, Watch", "from quorate.client.portal import Portal"]
+    imports += [
+        "from quorate.client.blocking.handles import View, Watch",
+        "from quorate.client.blocking.portal import Portal",
+    ]
     imports += ["from quorate.client.aio import AsyncClient", "from collections.abc import Iterator"]
     lines = sorted({line for line in imports if "__future__" not in line})
     return _tidied(HEAD + "\n".join(lines) + "\n\nD = TypeVar('D')\n" + CLASS + "\n".join(methods))

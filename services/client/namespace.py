@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from quorate.client import methods
-from quorate.client.calls import Call
 from quorate.client.connection import Connection, T
 from quorate.client.errors import EtcdError
 from quorate.client.methods import A, Method, Q
 from quorate.client.ranges import FROM_KEY, prefix_end
+from quorate.client.transport.calls import Call
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2 as election
 from quorate.proto import v3lock_pb2 as lock

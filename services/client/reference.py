@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import is_dataclass
 from typing import Any, Final
 
-from quorate.client import endpoints, errors, held, history, lease, sync, tls, txn, view, waiters
+from quorate.client import endpoints, errors, history, lease, sync, tls, txn, view, waiters
+from quorate.client.blocking import handles
 
 HEAD: Final = """# Every call of the Python client
 
@@ -16,7 +17,16 @@ iterators and blocks are used with `async for` and `async with`. A key or value 
 [Clients](clients.md) explains how to use them.
 """
 CLASSES: Final = (
-    *(sync.Client, held.Watch, held.View, view.Change, held.Lease, lease.AsyncLease, held.Lock, held.Election),
+    *(
+        sync.Client,
+        handles.Watch,
+        handles.View,
+        view.Change,
+        handles.Lease,
+        lease.AsyncLease,
+        handles.Lock,
+        handles.Election,
+    ),
     *(waiters.Hold, history.Version, txn.Txn, txn.Number, txn.Value, tls.TlsFiles, endpoints.ChannelOptions),
 )
 OPERATIONS: Final = (txn.put, txn.get, txn.reading, txn.delete, txn.nested)

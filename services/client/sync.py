@@ -7,13 +7,13 @@ from contextlib import contextmanager, suppress
 from typing import Self
 
 from quorate.client.aio import LOCK_TTL_S, TIMEOUT_S, AsyncClient
+from quorate.client.blocking.calls import Calls
+from quorate.client.blocking.handles import Election, Lease, Lock, View, Watch
+from quorate.client.blocking.portal import Portal
 from quorate.client.endpoints import ChannelOptions
 from quorate.client.errors import ClosedError
-from quorate.client.held import Election, Lease, Lock, View, Watch
 from quorate.client.lease import AsyncLease
-from quorate.client.portal import Portal
 from quorate.client.ranges import Key
-from quorate.client.sync_calls import Calls
 from quorate.client.tls import TlsFiles
 
 # names of 0.1.0

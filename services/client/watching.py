@@ -6,9 +6,9 @@ import asyncio
 from typing import Final, Self
 
 from quorate.client import errors, methods
-from quorate.client.calls import Call, is_passing
 from quorate.client.connection import Connection
 from quorate.client.errors import ClosedError, CompactedError, EtcdError, LateError, RestoredError
+from quorate.client.transport.calls import Call, is_passing
 from quorate.proto.rpc_pb2 import (
     RangeRequest,
     ResponseHeader,

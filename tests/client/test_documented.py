@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from quorate.client import AsyncClient, Client, generate, reference
-from quorate.client.held import Election, Lease, View
+from quorate.client.blocking.handles import Election, Lease, View
 
 DOCUMENTS = Path(__file__).resolve().parents[2] / "docs"
 EXAMPLES = {

@@ -18,8 +18,8 @@ from harness.nodes import servers
 from harness.nodes.cluster import kill_service, paused, product_cluster, quorate_cluster, restart_service, wait_until
 from harness.nodes.servers import Cluster
 from quorate.client import Client, ConnectError, EtcdError, LateError, LeaseExpiredError, OutcomeUnknownError
-from quorate.client.attempts import FRESH_S
-from quorate.client.held import Lease
+from quorate.client.blocking.handles import Lease
+from quorate.client.transport.attempts import FRESH_S
 from tests.client.relays import Relay
 
 TTL_S = 6

@@ -226,8 +226,7 @@ def test_help_loads_no_command_and_no_grpc() -> None:
 SHORT_COMMANDS = ("put k v", "get k", "del k", "lease grant 5", "member list", "endpoint status", "user list")
 NEEDED = {  # of packages that are slow to import as a whole
     "quorate.client": {
-        *("attempts", "calls", "channel", "connection", "endpoints", "errors", "http2", "lease", "methods", "pool"),
-        *("ranges", "tls"),
+        *("connection", "endpoints", "errors", "lease", "methods", "ranges", "tls", "transport"),
     },
     "quorate.proto": {"auth_pb2", "kv_pb2", "rpc_pb2"},
 }
@@ -247,7 +246,7 @@ def test_a_short_command_imports_only_what_it_needs(line: str, tmp_path: Path) -
     libraries = {name.partition(".")[0] for name in loaded} - sys.stdlib_module_names
     assert libraries == {"click", "google", "hpack", "quorate"}
     for package, needed in NEEDED.items():
-        assert {name.removeprefix(f"{package}.") for name in loaded if name.startswith(f"{package}.")} <= needed
+        assert {name.split(".")[2] for name in loaded if name.startswith(f"{package}.")} <= needed
     assert len(loaded & {place.partition(":")[0] for place, _ in quoratectl.COMMANDS.values()}) == 1
 
 

@@ -17,9 +17,9 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.client.aio import AsyncClient
-from quorate.client.attempts import LOST_CODES
 from quorate.client.errors import CompactedError, EtcdError
 from quorate.client.methods import A, Method, Q
+from quorate.client.transport.attempts import LOST_CODES
 from quorate.client.txn import Txn, delete, mod_revision, put
 from quorate.ctl.failures import Failure
 from quorate.proto.rpc_pb2 import RangeRequest, RequestOp, TxnRequest

@@ -16,8 +16,8 @@ import pytest
 from hypothesis import given, strategies
 
 from quorate.client import AsyncClient, ChannelOptions, Client, EtcdError, LateError, OutcomeUnknownError, errors
-from quorate.client.attempts import FRESH_S
-from quorate.client.channel import TIMEOUT_UNITS, grpc_timeout
+from quorate.client.transport.attempts import FRESH_S
+from quorate.client.transport.channel import TIMEOUT_UNITS, grpc_timeout
 from quorate.ctl import quoratectl
 from quorate.proto import rpc_pb2 as rpc
 

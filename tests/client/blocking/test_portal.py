@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate.client.blocking.portal import Portal
 from quorate.client.errors import ClosedError
-from quorate.client.portal import Portal
 
 
 class Source:
@@ -69,7 +69,7 @@ def test_clients_work_side_by_side_under_gevent() -> None:
 from gevent import monkey, spawn
 monkey.patch_all()
 from quorate.client import Client
-from tests.client.test_wire import GOOD, scripted
+from tests.client.transport.test_http2 import GOOD, scripted
 
 with scripted(GOOD) as endpoint:
     clients = [Client(endpoint) for _ in range(3)]
@@ -77,7 +77,7 @@ with scripted(GOOD) as endpoint:
     clients[0].close()
     print(clients[1].get("k").count)
 """
-    root = Path(__file__).parents[2]
+    root = Path(__file__).parents[3]
     done = subprocess.run([sys.executable, "-c", program], cwd=root, capture_output=True, timeout=60, check=False)
     assert done.stdout == b"[1, 1, 1]\n1\n", done.stderr
 

@@ -9,11 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Self, TypeVar
 
+from quorate.client.blocking.portal import Bound, Portal
 from quorate.client.election import AsyncElection
 from quorate.client.errors import ClosedError, LateError
 from quorate.client.lease import AsyncLease
 from quorate.client.lock import AsyncLock
-from quorate.client.portal import Bound, Portal
 from quorate.client.ranges import Key
 from quorate.client.view import AsyncView, Change, log
 from quorate.client.waiters import Hold

@@ -10,11 +10,11 @@ from typing import Any, TypeVar, overload
 
 from quorate.client import history as past
 from quorate.client.aio import AsyncClient
+from quorate.client.blocking.handles import View, Watch
+from quorate.client.blocking.portal import Portal
 from quorate.client.everyday import PAGE
-from quorate.client.held import View, Watch
 from quorate.client.history import Version
 from quorate.client.methods import A, Method, Q
-from quorate.client.portal import Portal
 from quorate.client.ranges import HasLease, Key
 from quorate.client.txn import Txn
 from quorate.proto import rpc_pb2 as rpc

@@ -12,7 +12,7 @@ from quorate.client import errors
 from quorate.client.errors import EtcdError
 
 if TYPE_CHECKING:
-    from quorate.client.channel import Channel
+    from quorate.client.transport.channel import Channel
 
 PREFIX_BYTES: Final = 5  # compressed or not, and the length of the message
 

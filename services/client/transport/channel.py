@@ -17,11 +17,12 @@ from functools import partial
 from math import ceil, inf
 from typing import Any, Final, cast
 
-from quorate.client import errors, http2
-from quorate.client.calls import Call, Lost, is_grpc
+from quorate.client import errors
 from quorate.client.endpoints import ChannelOptions
-from quorate.client.http2 import Data, GoneAway, Headers, Pong, ProtocolError, Reset, Session, Settled
 from quorate.client.tls import explain
+from quorate.client.transport import http2
+from quorate.client.transport.calls import Call, Lost, is_grpc
+from quorate.client.transport.http2 import Data, GoneAway, Headers, Pong, ProtocolError, Reset, Session, Settled
 
 USER_AGENT: Final = "quorate-client"
 PING_MIN_S: Final = 5.1  # the servers' least time between two pings, and a margin

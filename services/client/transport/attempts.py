@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from quorate.client import errors
-from quorate.client.calls import Lost, is_passing
 from quorate.client.errors import ConnectError, EtcdError, LateError, OutcomeUnknownError
-from quorate.client.pool import Link, Pool
+from quorate.client.transport.calls import Lost, is_passing
+from quorate.client.transport.pool import Link, Pool
 
 RETRY_S: Final = 0.025  # between two attempts, plus or minus a tenth; as etcd's client
 DOUBLES_AFTER: Final = 80  # attempts, so that a long outage is not met with 40 calls a second

@@ -19,10 +19,10 @@ import weakref
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorate.client.channel import Channel, connect
 from quorate.client.endpoints import ChannelOptions, Endpoint
 from quorate.client.errors import ClosedError, ConnectError
 from quorate.client.tls import RenewedContext, TlsFiles, explain
+from quorate.client.transport.channel import Channel, connect
 
 STAGGER_S: Final = 0.25  # between connecting to one endpoint and the next: RFC 8305
 PAUSE_S_MIN: Final = 0.025

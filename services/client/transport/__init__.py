@@ -1,0 +1,1 @@
+"""gRPC over HTTP/2: connections to the endpoints, and the retries of a call."""
