@@ -14,13 +14,12 @@ from quorate.client.connection import Connection
 from quorate.client.election import AsyncElection
 from quorate.client.endpoints import ChannelOptions, parse_all
 from quorate.client.errors import LateError
-from quorate.client.everyday import AsyncEveryday
 from quorate.client.history import Version
 from quorate.client.lease import AsyncLease, Granting
 from quorate.client.lock import AsyncLock
 from quorate.client.namespace import NamespacedConnection
-from quorate.client.ranges import Key, as_bytes, prefix_range
-from quorate.client.requests import watch_request
+from quorate.client.ranges import Key, as_bytes
+from quorate.client.requests import AsyncRequests
 from quorate.client.tls import TlsFiles
 from quorate.client.transport.attempts import FOREVER
 
@@ -28,15 +27,14 @@ from quorate.client.transport.attempts import FOREVER
 from quorate.client.txn import Txn as Txn
 from quorate.client.view import AsyncView
 from quorate.client.waiters import Hold
-from quorate.client.watching import AsyncWatch
+from quorate.client.watching import AsyncWatch as AsyncWatch
 from quorate.proto.kv_pb2 import KeyValue
-from quorate.proto.rpc_pb2 import WatchCreateRequest
 
 TIMEOUT_S: Final = 5.0
 LOCK_TTL_S: Final = 60
 
 
-class AsyncClient(AsyncEveryday):
+class AsyncClient(AsyncRequests):
     """A client of one cluster, for asyncio. It may be used in several event loops and closed more than once.
 
     Calls use the endpoints in turn and skip those that do not answer. A read is retried at another endpoint. A write
@@ -69,40 +67,6 @@ class AsyncClient(AsyncEveryday):
     def namespace(self, prefix: Key) -> AsyncClient:
         """A client restricted to the keys below a prefix. It shares this client's connections and closes with it."""
         return client_of(NamespacedConnection(self.connection, as_bytes(prefix)))
-
-    def watch(
-        self,
-        key: Key,
-        range_end: Key = b"",
-        *,
-        start_revision: int = 0,
-        prev_kv: bool = False,
-        progress_notify: bool = False,
-        filters: Sequence[WatchCreateRequest.FilterType.ValueType] = (),
-        timeout_s: float | None = None,
-    ) -> AsyncWatch:
-        """Watch a key or a range; the watcher starts when it is iterated.
-
-        `start_revision`: the first revision to report, 0 for changes from now on. `prev_kv`: include the pair before
-        each change. `progress_notify`: send a response at intervals even without changes. `filters`: events to omit,
-        NOPUT or NODELETE. `timeout_s`: LateError if nothing arrives for so long.
-        """
-        create = watch_request(key, range_end, start_revision, prev_kv, progress_notify, filters)
-        return AsyncWatch(self.connection, create, timeout_s=timeout_s)
-
-    def watch_prefix(
-        self,
-        prefix: Key,
-        *,
-        start_revision: int = 0,
-        prev_kv: bool = False,
-        progress_notify: bool = False,
-        filters: Sequence[WatchCreateRequest.FilterType.ValueType] = (),
-        timeout_s: float | None = None,
-    ) -> AsyncWatch:
-        """Watch all keys that start with the prefix, with the options of `watch`."""
-        create = watch_request(*prefix_range(prefix), start_revision, prev_kv, progress_notify, filters)
-        return AsyncWatch(self.connection, create, timeout_s=timeout_s)
 
     def view(self, prefix: Key) -> AsyncView:
         """A live copy of everything below a prefix: `async with client.view("services/") as view`."""

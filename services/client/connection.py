@@ -19,7 +19,7 @@ from quorate.client.methods import A, Method, Q
 from quorate.client.tls import TlsFiles
 from quorate.client.transport import attempts
 from quorate.client.transport.attempts import FOREVER, RETRY_S, Ask, seconds_until
-from quorate.client.transport.calls import Call, Lost
+from quorate.client.transport.channel import Call, Lost
 from quorate.client.transport.pool import Pool
 from quorate.proto import rpc_pb2 as rpc
 

@@ -6,13 +6,17 @@ docstrings. docs/client-reference.md has the docstrings as a page.
 
 import argparse
 import ast
+import inspect
 import subprocess
 import sys
+import textwrap
+from collections.abc import Callable, Iterator
+from dataclasses import is_dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 HERE: Final = Path(__file__).resolve().parent
-SOURCES: Final = ("requests.py", "everyday.py", "aio.py")
+SOURCES: Final = ("requests.py", "aio.py")
 TARGET: Final = HERE / "blocking" / "calls.py"
 PAGE: Final = HERE.parents[1] / "docs" / "client-reference.md"
 # These are written by hand in sync.py: they call the user's own functions, or take and return what belongs to a thread.
@@ -20,7 +24,7 @@ BY_HAND: Final = frozenset({"close", "election", "lease", "lock", "lock_on", "na
 WRAPPED: Final = {"AsyncWatch": "Watch", "AsyncView": "View"}
 HEAD: Final = '''"""The calls of the asynchronous client for callers without an event loop.
 
-Generated from requests.py, everyday.py and aio.py by `python -m quorate.client.generate`; do not edit.
+Generated from requests.py and aio.py by `python -m quorate.client.generate`; do not edit.
 """
 
 from __future__ import annotations
@@ -34,6 +38,12 @@ class Calls:
     _client: AsyncClient
     _portal: Portal
 '''
+PAGE_HEAD: Final = """# Every call of the Python client
+
+Made from the docstrings by `python -m quorate.client.generate`. `AsyncClient` has the same calls, to be awaited; its
+iterators and blocks are used with `async for` and `async with`. A key or value (`Key`) is text or bytes.
+[Clients](clients.md) explains how to use them.
+"""
 
 
 def main() -> int:
@@ -42,13 +52,7 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="change nothing, fail on a difference")
     only_check = parser.parse_args().check
     status = _settle(TARGET, generated(), only_check)
-    return _settle(PAGE, _page(), only_check) or status
-
-
-def _page() -> str:
-    """The reference page, made by a new process so that it uses the new sync_calls.py."""
-    program = "import sys; from quorate.client import reference; sys.stdout.write(reference.text())"
-    return subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
+    return _settle(PAGE, reference(), only_check) or status
 
 
 def _settle(target: Path, fresh: str, only_check: bool) -> int:
@@ -61,7 +65,7 @@ def _settle(target: Path, fresh: str, only_check: bool) -> int:
 
 
 def generated() -> str:
-    """The text of sync_calls.py."""
+    """The text of blocking/calls.py."""
     imports, methods = [], []
     for name in SOURCES:
         tree = ast.parse((HERE / name).read_text())
@@ -127,6 +131,88 @@ def _tidied(text: str) -> str:
         )
         text = ran.stdout
     return text
+
+
+def reference() -> str:
+    """The text of docs/client-reference.md. The client is imported only now, when its generated part is written."""
+    from quorate.client import endpoints, errors, history, lease, sync, tls, txn, view, waiters
+
+    parts = [PAGE_HEAD]
+    for kind in (
+        *(sync.Client, sync.Watch, sync.View, view.Change, sync.Lease, lease.AsyncLease, sync.Lock, sync.Election),
+        *(waiters.Hold, history.Version, txn.Txn, txn.Number, txn.Value, tls.TlsFiles, endpoints.ChannelOptions),
+    ):
+        parts.append(f"## {kind.__name__}\n\n{_described(kind)}\n")
+        if kind is sync.Client or is_dataclass(kind):
+            parts.append(f"```python\n{_signature(kind.__name__, kind)}\n```\n")
+        parts += _members(kind)
+    parts.append("## Conditions and operations of a transaction\n\nFrom `quorate.client.txn`.\n")
+    conditions = (txn.version, txn.create_revision, txn.mod_revision, txn.lease, txn.value)
+    operations = (txn.put, txn.get, txn.reading, txn.delete, txn.nested)
+    parts += [_entry(function.__name__, function) for function in (*conditions, *operations)]
+    parts.append("## Errors\n\n| error | when |\n|---|---|")
+    for name, error in vars(errors).items():
+        if isinstance(error, type) and issubclass(error, errors.EtcdError):
+            parts.append(f"| `{name}` | {' '.join(_described(error).split())} |")
+    return "\n".join(parts) + "\n"
+
+
+def _members(kind: type) -> Iterator[str]:
+    names = [name for each in reversed(kind.__mro__) for name in vars(each) if each.__module__.startswith("quorate")]
+    for name in dict.fromkeys(names):
+        member = inspect.getattr_static(kind, name)
+        if name.startswith("_") or name in ("request", "within"):
+            continue
+        if isinstance(member, property):
+            yield f"### {name}\n\n{_described(member)}\n"
+        elif isinstance(member, classmethod | staticmethod):
+            continue
+        elif callable(member) and member.__doc__:
+            yield _entry(name, member)
+
+
+def _entry(name: str, function: Callable[..., Any]) -> str:
+    return f"### {name}\n\n```python\n{_signature(name, function)}\n```\n\n{_described(function)}\n"
+
+
+def _signature(name: str, function: Callable[..., Any]) -> str:
+    """A signature as in the source, wrapped to a readable width."""
+    node = _source(function)
+    arguments = [argument for argument in _arguments(node) if argument != "self"]
+    returns = f" -> {ast.unparse(node.returns)}" if node.returns and name != "Client" else ""
+    line = f"{name}({', '.join(arguments)}){returns}"
+    if len(line) <= 100:
+        return line
+    return f"{name}(\n" + "".join(f"    {argument},\n" for argument in arguments) + f"){returns}"
+
+
+def _source(function: Callable[..., Any]) -> ast.FunctionDef | ast.AsyncFunctionDef:
+    if isinstance(function, type):
+        if is_dataclass(function):
+            fields = inspect.signature(function).parameters.values()
+            arguments = ", ".join(str(field).replace("'", "").replace("<factory>", "...") for field in fields)
+            node = ast.parse(f"def made({arguments}): ...").body[0]
+            assert isinstance(node, ast.FunctionDef)
+            return node
+        function = vars(function)["__init__"]
+    node = ast.parse(textwrap.dedent(inspect.getsource(inspect.unwrap(function)))).body[0]
+    assert isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))
+    return node
+
+
+def _arguments(node: ast.FunctionDef | ast.AsyncFunctionDef) -> list[str]:
+    given = ast.unparse(node.args)
+    parts, depth, start = [], 0, 0
+    for position, sign in enumerate(given):
+        depth += (sign in "([{") - (sign in ")]}")
+        if sign == "," and depth == 0:
+            parts.append(given[start:position].strip())
+            start = position + 1
+    return [*parts, given[start:].strip()] if given else []
+
+
+def _described(thing: object) -> str:
+    return inspect.getdoc(thing) or ""
 
 
 if __name__ == "__main__":

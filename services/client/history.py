@@ -5,16 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.client import txn
 from quorate.client.errors import CompactedError, LateError
 from quorate.client.ranges import Key, as_bytes, prefix_range
+from quorate.client.requests import AsyncRequests
 from quorate.client.txn import Txn
 from quorate.proto.kv_pb2 import Event
-
-if TYPE_CHECKING:
-    from quorate.client.aio import AsyncClient
 
 LIMIT: Final = 100
 ASK_AGAIN_S: Final = 0.05
@@ -28,7 +26,7 @@ class Version:
     value: bytes | None
 
 
-async def history(client: AsyncClient, key: Key, limit: int) -> list[Version]:
+async def history(client: AsyncRequests, key: Key, limit: int) -> list[Version]:
     """The last versions of a key that are not compacted, oldest first."""
     now = await client.get(key)
     last_revision = now.kvs[0].mod_revision if now.kvs else 0
@@ -48,7 +46,7 @@ async def history(client: AsyncClient, key: Key, limit: int) -> list[Version]:
 
 
 async def _follow(
-    client: AsyncClient, key: Key, start: int, last_revision: int, until: int, versions: deque[Version]
+    client: AsyncRequests, key: Key, start: int, last_revision: int, until: int, versions: deque[Version]
 ) -> None:
     """Add the versions from `start` on: up to the last one, or up to revision `until` for a key that was deleted.
 
@@ -79,7 +77,7 @@ async def _follow(
                 await watch.request_progress()
 
 
-async def undo(client: AsyncClient, key: Key) -> bytes | None:
+async def undo(client: AsyncRequests, key: Key) -> bytes | None:
     """Restore a key's value from before its last change, unless another client changes it meanwhile. Returns that
     value.
     """
@@ -97,7 +95,7 @@ async def undo(client: AsyncClient, key: Key) -> bytes | None:
             return before
 
 
-async def restore(client: AsyncClient, prefix: Key, revision: int) -> int:
+async def restore(client: AsyncRequests, prefix: Key, revision: int) -> int:
     """Restore all keys below a prefix to their state at a revision, in one transaction. Returns its revision."""
     key, range_end = prefix_range(as_bytes(prefix))
     while True:

@@ -16,7 +16,7 @@ from quorate.client.connection import Connection, T
 from quorate.client.errors import EtcdError
 from quorate.client.methods import A, Method, Q
 from quorate.client.ranges import FROM_KEY, prefix_end
-from quorate.client.transport.calls import Call
+from quorate.client.transport.channel import Call
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2 as election
 from quorate.proto import v3lock_pb2 as lock

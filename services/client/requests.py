@@ -1,19 +1,26 @@
-"""etcd's own calls, one method each, with etcd's names for their options. Answers are etcd's protobuf messages."""
+"""etcd's own calls, with etcd's names for their options, and short forms for single values, JSON and counters."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import json
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from typing import Any, Final, TypeVar, overload
 
-from quorate.client import methods
+from quorate.client import methods, txn
 from quorate.client.connection import Connection
 from quorate.client.errors import CompactedError
 from quorate.client.lease import renew
 from quorate.client.methods import A, Method, Q
-from quorate.client.ranges import HasLease, Key, as_bytes, prefix_range
+from quorate.client.ranges import HasLease, Key, as_bytes, as_text, prefix_range
 from quorate.client.txn import Txn
-from quorate.client.watching import compact_revision
+from quorate.client.watching import AsyncWatch, compact_revision
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proto.rpc_pb2 import RangeRequest
+from quorate.proto.kv_pb2 import KeyValue
+from quorate.proto.rpc_pb2 import RangeRequest, WatchCreateRequest
+
+D = TypeVar("D")
+
+PAGE: Final = 1000  # keys of one answer of `scan`
 
 
 class AsyncRequests:
@@ -176,24 +183,177 @@ class AsyncRequests:
         request = rpc.LeaseTimeToLiveRequest(ID=_lease_id(lease_id), keys=keys)
         return await self.call(methods.LEASE_TIME_TO_LIVE, request, timeout_s)
 
+    @overload
+    async def value(self, key: Key, *, revision: int = 0, timeout_s: float | None = None) -> bytes | None: ...
 
-def watch_request(
-    key: Key,
-    range_end: Key,
-    start_revision: int,
-    prev_kv: bool,
-    progress_notify: bool,
-    filters: Sequence[rpc.WatchCreateRequest.FilterType.ValueType],
-) -> rpc.WatchCreateRequest:
-    """A watcher of a key or a range."""
-    return rpc.WatchCreateRequest(
-        key=as_bytes(key),
-        range_end=as_bytes(range_end),
-        start_revision=start_revision,
-        prev_kv=prev_kv,
-        progress_notify=progress_notify,
-        filters=filters,
-    )
+    @overload
+    async def value(self, key: Key, default: D, *, revision: int = 0, timeout_s: float | None = None) -> bytes | D: ...
+
+    async def value(
+        self, key: Key, default: object = None, *, revision: int = 0, timeout_s: float | None = None
+    ) -> object:
+        """The key's value, or `default` if the key does not exist. `revision`: read the store at this revision."""
+        found = await self.get(key, revision=revision, timeout_s=timeout_s)
+        return found.kvs[0].value if found.kvs else default
+
+    async def values(self, prefix: Key, *, revision: int = 0, timeout_s: float | None = None) -> dict[str, bytes]:
+        """All values below a prefix at one revision. The dictionary's keys lack the prefix."""
+        start = len(as_bytes(prefix))
+        found = await self.get_prefix(prefix, revision=revision, timeout_s=timeout_s)
+        return {as_text(kv.key[start:]): kv.value for kv in found.kvs}
+
+    async def scan(
+        self, prefix: Key, *, page: int = PAGE, revision: int = 0, keys_only: bool = False
+    ) -> AsyncIterator[KeyValue]:
+        """Iterate over any number of keys below a prefix, in key order and at one revision.
+
+        `page` keys are read at a time, when they are needed. CompactedError if the revision is compacted meanwhile.
+        """
+        key, range_end = prefix_range(prefix)
+        while True:
+            found = await self.get(key, range_end, limit=page, revision=revision, keys_only=keys_only)
+            for kv in found.kvs:
+                yield kv
+            if not found.more:
+                return
+            revision = revision or found.header.revision
+            key = found.kvs[-1].key + b"\0"
+
+    async def json(self, key: Key, default: Any = None, *, revision: int = 0, timeout_s: float | None = None) -> Any:
+        """The key's value, decoded from JSON, or `default` if the key does not exist; ValueError if it is not valid
+        JSON.
+        """
+        found = await self.get(key, revision=revision, timeout_s=timeout_s)
+        return json.loads(found.kvs[0].value) if found.kvs else default
+
+    async def put_json(
+        self, key: Key, value: Any, *, lease: int | HasLease = 0, timeout_s: float | None = None
+    ) -> None:
+        """Store a value as JSON; TypeError if it cannot be encoded."""
+        await self.put(key, json.dumps(value, ensure_ascii=False), lease=lease, timeout_s=timeout_s)
+
+    async def put_if_absent(
+        self, key: Key, value: Key, *, lease: int | HasLease = 0, timeout_s: float | None = None
+    ) -> bool:
+        """Store a value if the key does not exist. Returns whether it was stored."""
+        create = Txn().when(txn.version(key).equals(0)).then(txn.put(key, value, lease=lease))
+        return (await self.commit(create, timeout_s=timeout_s)).succeeded
+
+    async def replace(
+        self, key: Key, old: Key, new: Key, *, lease: int | HasLease = 0, timeout_s: float | None = None
+    ) -> bool:
+        """Replace exactly this old value by a new one. Returns False if the key had another value."""
+        swap = Txn().when(txn.value(key).equals(old)).then(txn.put(key, new, lease=lease))
+        return (await self.commit(swap, timeout_s=timeout_s)).succeeded
+
+    async def increment(self, key: Key, by: int = 1, *, timeout_s: float | None = None) -> int:
+        """Add to a counter, which begins at 0. Returns the new value. ValueError if the key holds no number."""
+        update = Update([key])
+        answer = await self.commit(update.reading(), timeout_s=timeout_s)
+        while True:
+            update.take(answer)
+            ((name, value),) = update.values.items()
+            number = int(value or 0) + by
+            answer = await self.commit(update.writing({name: str(number)}), timeout_s=timeout_s)
+            if answer.succeeded:
+                return number
+
+    async def update(
+        self,
+        keys: Sequence[Key],
+        change: Callable[[Mapping[str, bytes | None]], Mapping[str, Key | None]],
+        *,
+        timeout_s: float | None = None,
+    ) -> int:
+        """Change keys together, depending on their values. Returns the revision of the change.
+
+        `change` gets the values, None for an absent key, and returns the new ones, None to delete. It is called again
+        if another client has changed one of the keys meanwhile, so it should have no side effects.
+        """
+        update = Update([keys] if isinstance(keys, (str, bytes)) else keys)
+        answer = await self.commit(update.reading(), timeout_s=timeout_s)
+        while True:
+            update.take(answer)
+            answer = await self.commit(update.writing(change(update.values)), timeout_s=timeout_s)
+            if answer.succeeded:
+                return answer.header.revision
+
+    def watch(
+        self,
+        key: Key,
+        range_end: Key = b"",
+        *,
+        start_revision: int = 0,
+        prev_kv: bool = False,
+        progress_notify: bool = False,
+        filters: Sequence[WatchCreateRequest.FilterType.ValueType] = (),
+        timeout_s: float | None = None,
+    ) -> AsyncWatch:
+        """Watch a key or a range; the watcher starts when it is iterated.
+
+        `start_revision`: the first revision to report, 0 for changes from now on. `prev_kv`: include the pair before
+        each change. `progress_notify`: send a response at intervals even without changes. `filters`: events to omit,
+        NOPUT or NODELETE. `timeout_s`: LateError if nothing arrives for so long.
+        """
+        create = WatchCreateRequest(
+            key=as_bytes(key),
+            range_end=as_bytes(range_end),
+            start_revision=start_revision,
+            prev_kv=prev_kv,
+            progress_notify=progress_notify,
+            filters=filters,
+        )
+        return AsyncWatch(self.connection, create, timeout_s=timeout_s)
+
+    def watch_prefix(
+        self,
+        prefix: Key,
+        *,
+        start_revision: int = 0,
+        prev_kv: bool = False,
+        progress_notify: bool = False,
+        filters: Sequence[WatchCreateRequest.FilterType.ValueType] = (),
+        timeout_s: float | None = None,
+    ) -> AsyncWatch:
+        """Watch all keys that start with the prefix, with the options of `watch`."""
+        return self.watch(
+            *prefix_range(prefix),
+            start_revision=start_revision,
+            prev_kv=prev_kv,
+            progress_notify=progress_notify,
+            filters=filters,
+            timeout_s=timeout_s,
+        )
+
+
+class Update:
+    """One update of some keys. Commit `reading`, pass the answer to `take`, commit `writing`; repeat until that
+    succeeds.
+    """
+
+    def __init__(self, keys: Sequence[Key]) -> None:
+        self._keys = [as_bytes(key) for key in keys]
+        self._seen: dict[bytes, int] = {}
+        self.values: dict[str, bytes | None] = {}
+
+    def reading(self) -> Txn:
+        """A transaction that reads all keys at one revision."""
+        return Txn().then(*(txn.get(key) for key in self._keys))
+
+    def take(self, answer: rpc.TxnResponse) -> None:
+        """Store the keys' values, None for an absent key."""
+        for key, response in zip(self._keys, answer.responses, strict=True):
+            kvs = response.response_range.kvs
+            self._seen[key] = kvs[0].mod_revision if kvs else 0
+            self.values[as_text(key)] = kvs[0].value if kvs else None
+
+    def writing(self, changes: Mapping[str, Key | None]) -> Txn:
+        """A transaction that writes the changes (None deletes) if no key has changed since; otherwise it reads the keys
+        again.
+        """
+        unchanged = [txn.mod_revision(key).equals(revision) for key, revision in self._seen.items()]
+        writes = [txn.delete(key) if value is None else txn.put(key, value) for key, value in changes.items()]
+        return Txn().when(*unchanged).then(*writes).otherwise(*(txn.get(key) for key in self._keys))
 
 
 def _lease_id(lease: int | HasLease) -> int:

@@ -14,11 +14,11 @@ from quorate.client.endpoints import ChannelOptions
 from quorate.client.errors import ClosedError
 from quorate.client.lease import AsyncLease
 from quorate.client.ranges import Key
+from quorate.client.requests import Update
 from quorate.client.tls import TlsFiles
 
 # names of 0.1.0
 from quorate.client.txn import Txn as Txn
-from quorate.client.updates import Update
 from quorate.client.waiters import Hold
 
 __all__ = ["Client", "Election", "Lease", "Lock", "View", "Watch"]

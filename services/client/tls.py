@@ -3,6 +3,7 @@
 import codecs
 import errno
 import logging
+import socket
 import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -10,10 +11,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from quorate.client.errors import UNAVAILABLE
+
 # names of 0.1.0
 from quorate.client.errors import EtcdError as EtcdError
 
 ALPN: Final = ("h2",)
+FIRST_CONTACT_S: Final = 5.0
+NAME_OPTION: Final = "grpc.ssl_target_name_override"
 _UNKNOWN_AUTHORITY: Final = frozenset((2, 18, 19, 20, 21))  # OpenSSL's verify codes
 _NO_TLS: Final = "does not speak TLS; write http:// before it"
 _REASONS: Final = {  # OpenSSL's reason codes; an alert comes from the server
@@ -72,21 +77,42 @@ class TlsFiles:
 
     def credentials(self) -> Any:
         """The `grpc.ChannelCredentials` for a channel of grpcio, which has to be installed; OSError as from `check`."""
-        from quorate.client import grpc_tls
-
-        return grpc_tls.credentials(self)
+        self.check()  # otherwise gRPC would report the error on stderr in its own words, and never connect
+        ca = self.ca or ssl.get_default_verify_paths().cafile
+        return self._grpc_credentials(Path(ca).read_bytes() if ca else None)
 
     def options(self) -> Sequence[tuple[str, str]]:
         """The options of a channel of grpcio with these credentials."""
-        return [("grpc.ssl_target_name_override", self.server_name)] if self.server_name else []
+        return [(NAME_OPTION, self.server_name)] if self.server_name else []
 
     def trusting(self, target: str) -> tuple[Any, Sequence[tuple[str, str]]]:
         """Credentials and options for a channel of grpcio that trusts the certificate which `target` (host:port) sends
         now; EtcdError if it does not answer.
         """
-        from quorate.client import grpc_tls
+        host, _, port = target.rpartition(":")
+        if target.startswith("unix:") or not (port.isascii() and port.isdigit()):
+            raise EtcdError(UNAVAILABLE, f"address {target}: missing port in address")
+        host = host.strip("[]")
+        context = self.context()
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+        try:
+            with (
+                socket.create_connection((host, int(port)), timeout=FIRST_CONTACT_S) as plain,
+                context.wrap_socket(plain, server_hostname=host) as secured,
+            ):
+                shown = secured.getpeercert(binary_form=True)
+        except OSError as error:
+            raise EtcdError(UNAVAILABLE, f"{target}: {error}") from error
+        assert shown is not None, "a TLS server always shows a certificate"
+        pem = ssl.DER_cert_to_PEM_cert(shown).encode()  # gRPC for Python cannot disable verification
+        return self._grpc_credentials(pem), [(NAME_OPTION, name) for name in _host_names(pem)[:1]]
 
-        return grpc_tls.trusting(self, target)
+    def _grpc_credentials(self, roots: bytes | None) -> Any:
+        import grpc  # no dependency of the library
+
+        key, cert = (Path(path).read_bytes() if path else None for path in (self.key, self.cert))
+        return grpc.ssl_channel_credentials(roots, key, cert)
 
     def _show(self, context: ssl.SSLContext, cert: str, key: str) -> None:
         try:
@@ -153,6 +179,19 @@ def _readable(path: str) -> Iterator[str]:
         copy.write(content.decode(encoding, "replace").encode())
         copy.flush()
         yield copy.name
+
+
+def _host_names(certificate: bytes) -> list[str]:
+    from cryptography import x509  # no dependency of the library
+
+    try:
+        names = x509.load_pem_x509_certificate(certificate).extensions.get_extension_for_class(
+            x509.SubjectAlternativeName
+        )
+    except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType):
+        return []
+    dns = names.value.get_values_for_type(x509.DNSName)
+    return dns or [str(address) for address in names.value.get_values_for_type(x509.IPAddress)]
 
 
 class _LockedError(Exception):

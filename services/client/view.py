@@ -11,16 +11,14 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Self, TypeVar
+from typing import Final, Self, TypeVar
 
 from quorate.client.errors import ClosedError, CompactedError, EtcdError, LateError
 from quorate.client.ranges import Key, as_bytes, as_text, prefix_range
+from quorate.client.requests import AsyncRequests
 from quorate.client.watching import AsyncWatch
 from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proto.rpc_pb2 import ResponseHeader, WatchCreateRequest
-
-if TYPE_CHECKING:
-    from quorate.client.aio import AsyncClient
 
 T = TypeVar("T")
 
@@ -82,7 +80,7 @@ class AsyncView(Mapping[str, bytes]):
     missing permission, every use of the view raises its error. `revision` is that of the last change seen.
     """
 
-    def __init__(self, client: AsyncClient, prefix: Key) -> None:
+    def __init__(self, client: AsyncRequests, prefix: Key) -> None:
         self._client = client
         self._prefix = as_bytes(prefix)
         self._copy = Copy(self._prefix)

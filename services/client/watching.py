@@ -8,7 +8,7 @@ from typing import Final, Self
 from quorate.client import errors, methods
 from quorate.client.connection import Connection
 from quorate.client.errors import ClosedError, CompactedError, EtcdError, LateError, RestoredError
-from quorate.client.transport.calls import Call, is_passing
+from quorate.client.transport.channel import Call, is_passing
 from quorate.proto.rpc_pb2 import (
     RangeRequest,
     ResponseHeader,

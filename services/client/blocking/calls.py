@@ -1,6 +1,6 @@
 """The calls of the asynchronous client for callers without an event loop.
 
-Generated from requests.py, everyday.py and aio.py by `python -m quorate.client.generate`; do not edit.
+Generated from requests.py and aio.py by `python -m quorate.client.generate`; do not edit.
 """
 
 from __future__ import annotations
@@ -12,11 +12,12 @@ from quorate.client import history as past
 from quorate.client.aio import AsyncClient
 from quorate.client.blocking.handles import View, Watch
 from quorate.client.blocking.portal import Portal
-from quorate.client.everyday import PAGE
 from quorate.client.history import Version
 from quorate.client.methods import A, Method, Q
 from quorate.client.ranges import HasLease, Key
+from quorate.client.requests import PAGE
 from quorate.client.txn import Txn
+from quorate.client.watching import AsyncWatch as AsyncWatch
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.kv_pb2 import KeyValue
 from quorate.proto.rpc_pb2 import RangeRequest, WatchCreateRequest

@@ -17,7 +17,7 @@ from typing import Final
 
 from quorate.client import errors
 from quorate.client.errors import ConnectError, EtcdError, LateError, OutcomeUnknownError
-from quorate.client.transport.calls import Lost, is_passing
+from quorate.client.transport.channel import Lost, is_passing
 from quorate.client.transport.pool import Link, Pool
 
 RETRY_S: Final = 0.025  # between two attempts, plus or minus a tenth; as etcd's client
