@@ -7,6 +7,7 @@ from typing import Final, Generic, TypeVar
 from google.protobuf.message import Message
 
 from quorate.proto import rpc_pb2 as rpc
+from quorate.proto.methods import METHODS
 
 Q = TypeVar("Q", bound=Message)
 A = TypeVar("A", bound=Message)
@@ -23,110 +24,57 @@ class Method(Generic[Q, A]):
     is_stream: bool = False  # a stream used for one request and one answer
 
 
-RANGE: Final = Method("/etcdserverpb.KV/Range", rpc.RangeRequest, rpc.RangeResponse.FromString, is_read=True)
-PUT: Final = Method("/etcdserverpb.KV/Put", rpc.PutRequest, rpc.PutResponse.FromString)
-DELETE_RANGE: Final = Method("/etcdserverpb.KV/DeleteRange", rpc.DeleteRangeRequest, rpc.DeleteRangeResponse.FromString)
-TXN: Final = Method("/etcdserverpb.KV/Txn", rpc.TxnRequest, rpc.TxnResponse.FromString)
-COMPACT: Final = Method("/etcdserverpb.KV/Compact", rpc.CompactionRequest, rpc.CompactionResponse.FromString)
-LEASE_GRANT: Final = Method("/etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantRequest, rpc.LeaseGrantResponse.FromString)
-LEASE_REVOKE: Final = Method(
-    "/etcdserverpb.Lease/LeaseRevoke", rpc.LeaseRevokeRequest, rpc.LeaseRevokeResponse.FromString
-)
-LEASE_TIME_TO_LIVE: Final = Method(
-    "/etcdserverpb.Lease/LeaseTimeToLive",
-    rpc.LeaseTimeToLiveRequest,
-    rpc.LeaseTimeToLiveResponse.FromString,
-    is_read=True,
-)
-LEASE_KEEP_ALIVE: Final = Method(
-    "/etcdserverpb.Lease/LeaseKeepAlive",
-    rpc.LeaseKeepAliveRequest,
-    rpc.LeaseKeepAliveResponse.FromString,
-    is_read=True,  # a second renewal has no further effect
-    is_stream=True,
-)
-LEASE_LEASES: Final = Method(
-    "/etcdserverpb.Lease/LeaseLeases", rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse.FromString, is_read=True
-)
-MEMBER_ADD: Final = Method("/etcdserverpb.Cluster/MemberAdd", rpc.MemberAddRequest, rpc.MemberAddResponse.FromString)
-MEMBER_REMOVE: Final = Method(
-    "/etcdserverpb.Cluster/MemberRemove", rpc.MemberRemoveRequest, rpc.MemberRemoveResponse.FromString
-)
-MEMBER_UPDATE: Final = Method(
-    "/etcdserverpb.Cluster/MemberUpdate", rpc.MemberUpdateRequest, rpc.MemberUpdateResponse.FromString
-)
-MEMBER_LIST: Final = Method(
-    "/etcdserverpb.Cluster/MemberList", rpc.MemberListRequest, rpc.MemberListResponse.FromString, is_read=True
-)
-MEMBER_PROMOTE: Final = Method(
-    "/etcdserverpb.Cluster/MemberPromote", rpc.MemberPromoteRequest, rpc.MemberPromoteResponse.FromString
-)
-ALARM: Final = Method("/etcdserverpb.Maintenance/Alarm", rpc.AlarmRequest, rpc.AlarmResponse.FromString)
-STATUS: Final = Method(
-    "/etcdserverpb.Maintenance/Status", rpc.StatusRequest, rpc.StatusResponse.FromString, is_read=True
-)
-DEFRAGMENT: Final = Method(
-    "/etcdserverpb.Maintenance/Defragment", rpc.DefragmentRequest, rpc.DefragmentResponse.FromString
-)
-HASH: Final = Method("/etcdserverpb.Maintenance/Hash", rpc.HashRequest, rpc.HashResponse.FromString, is_read=True)
-HASH_KV: Final = Method(
-    "/etcdserverpb.Maintenance/HashKV", rpc.HashKVRequest, rpc.HashKVResponse.FromString, is_read=True
-)
-MOVE_LEADER: Final = Method(
-    "/etcdserverpb.Maintenance/MoveLeader", rpc.MoveLeaderRequest, rpc.MoveLeaderResponse.FromString
-)
-DOWNGRADE: Final = Method("/etcdserverpb.Maintenance/Downgrade", rpc.DowngradeRequest, rpc.DowngradeResponse.FromString)
-AUTH_ENABLE: Final = Method("/etcdserverpb.Auth/AuthEnable", rpc.AuthEnableRequest, rpc.AuthEnableResponse.FromString)
-AUTH_DISABLE: Final = Method(
-    "/etcdserverpb.Auth/AuthDisable", rpc.AuthDisableRequest, rpc.AuthDisableResponse.FromString
-)
-AUTH_STATUS: Final = Method(
-    "/etcdserverpb.Auth/AuthStatus", rpc.AuthStatusRequest, rpc.AuthStatusResponse.FromString, is_read=True
-)
-AUTHENTICATE: Final = Method(
-    "/etcdserverpb.Auth/Authenticate", rpc.AuthenticateRequest, rpc.AuthenticateResponse.FromString, is_read=True
-)
-USER_ADD: Final = Method("/etcdserverpb.Auth/UserAdd", rpc.AuthUserAddRequest, rpc.AuthUserAddResponse.FromString)
-USER_GET: Final = Method(
-    "/etcdserverpb.Auth/UserGet", rpc.AuthUserGetRequest, rpc.AuthUserGetResponse.FromString, is_read=True
-)
-USER_LIST: Final = Method(
-    "/etcdserverpb.Auth/UserList", rpc.AuthUserListRequest, rpc.AuthUserListResponse.FromString, is_read=True
-)
-USER_DELETE: Final = Method(
-    "/etcdserverpb.Auth/UserDelete", rpc.AuthUserDeleteRequest, rpc.AuthUserDeleteResponse.FromString
-)
-USER_CHANGE_PASSWORD: Final = Method(
-    "/etcdserverpb.Auth/UserChangePassword",
-    rpc.AuthUserChangePasswordRequest,
-    rpc.AuthUserChangePasswordResponse.FromString,
-)
-USER_GRANT_ROLE: Final = Method(
-    "/etcdserverpb.Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest, rpc.AuthUserGrantRoleResponse.FromString
-)
-USER_REVOKE_ROLE: Final = Method(
-    "/etcdserverpb.Auth/UserRevokeRole", rpc.AuthUserRevokeRoleRequest, rpc.AuthUserRevokeRoleResponse.FromString
-)
-ROLE_ADD: Final = Method("/etcdserverpb.Auth/RoleAdd", rpc.AuthRoleAddRequest, rpc.AuthRoleAddResponse.FromString)
-ROLE_GET: Final = Method(
-    "/etcdserverpb.Auth/RoleGet", rpc.AuthRoleGetRequest, rpc.AuthRoleGetResponse.FromString, is_read=True
-)
-ROLE_LIST: Final = Method(
-    "/etcdserverpb.Auth/RoleList", rpc.AuthRoleListRequest, rpc.AuthRoleListResponse.FromString, is_read=True
-)
-ROLE_DELETE: Final = Method(
-    "/etcdserverpb.Auth/RoleDelete", rpc.AuthRoleDeleteRequest, rpc.AuthRoleDeleteResponse.FromString
-)
-ROLE_GRANT_PERMISSION: Final = Method(
-    "/etcdserverpb.Auth/RoleGrantPermission",
-    rpc.AuthRoleGrantPermissionRequest,
-    rpc.AuthRoleGrantPermissionResponse.FromString,
-)
-ROLE_REVOKE_PERMISSION: Final = Method(
-    "/etcdserverpb.Auth/RoleRevokePermission",
-    rpc.AuthRoleRevokePermissionRequest,
-    rpc.AuthRoleRevokePermissionResponse.FromString,
-)
+_PATHS: Final = {(method.input_type.name, method.output_type.name): path for path, method in METHODS.items()}
+
+
+def _write(request: type[Q], answer: type[A]) -> Method[Q, A]:
+    return Method(_PATHS[request.__name__, answer.__name__], request, answer.FromString)
+
+
+def _read(request: type[Q], answer: type[A]) -> Method[Q, A]:
+    path = _PATHS[request.__name__, answer.__name__]
+    return Method(path, request, answer.FromString, is_read=True, is_stream=METHODS[path].server_streaming)
+
+
+RANGE: Final = _read(rpc.RangeRequest, rpc.RangeResponse)
+PUT: Final = _write(rpc.PutRequest, rpc.PutResponse)
+DELETE_RANGE: Final = _write(rpc.DeleteRangeRequest, rpc.DeleteRangeResponse)
+TXN: Final = _write(rpc.TxnRequest, rpc.TxnResponse)
+COMPACT: Final = _write(rpc.CompactionRequest, rpc.CompactionResponse)
+LEASE_GRANT: Final = _write(rpc.LeaseGrantRequest, rpc.LeaseGrantResponse)
+LEASE_REVOKE: Final = _write(rpc.LeaseRevokeRequest, rpc.LeaseRevokeResponse)
+LEASE_TIME_TO_LIVE: Final = _read(rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse)
+LEASE_KEEP_ALIVE: Final = _read(rpc.LeaseKeepAliveRequest, rpc.LeaseKeepAliveResponse)  # can be repeated
+LEASE_LEASES: Final = _read(rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse)
+MEMBER_ADD: Final = _write(rpc.MemberAddRequest, rpc.MemberAddResponse)
+MEMBER_REMOVE: Final = _write(rpc.MemberRemoveRequest, rpc.MemberRemoveResponse)
+MEMBER_UPDATE: Final = _write(rpc.MemberUpdateRequest, rpc.MemberUpdateResponse)
+MEMBER_LIST: Final = _read(rpc.MemberListRequest, rpc.MemberListResponse)
+MEMBER_PROMOTE: Final = _write(rpc.MemberPromoteRequest, rpc.MemberPromoteResponse)
+ALARM: Final = _write(rpc.AlarmRequest, rpc.AlarmResponse)
+STATUS: Final = _read(rpc.StatusRequest, rpc.StatusResponse)
+DEFRAGMENT: Final = _write(rpc.DefragmentRequest, rpc.DefragmentResponse)
+HASH: Final = _read(rpc.HashRequest, rpc.HashResponse)
+HASH_KV: Final = _read(rpc.HashKVRequest, rpc.HashKVResponse)
+MOVE_LEADER: Final = _write(rpc.MoveLeaderRequest, rpc.MoveLeaderResponse)
+DOWNGRADE: Final = _write(rpc.DowngradeRequest, rpc.DowngradeResponse)
+AUTH_ENABLE: Final = _write(rpc.AuthEnableRequest, rpc.AuthEnableResponse)
+AUTH_DISABLE: Final = _write(rpc.AuthDisableRequest, rpc.AuthDisableResponse)
+AUTH_STATUS: Final = _read(rpc.AuthStatusRequest, rpc.AuthStatusResponse)
+AUTHENTICATE: Final = _read(rpc.AuthenticateRequest, rpc.AuthenticateResponse)
+USER_ADD: Final = _write(rpc.AuthUserAddRequest, rpc.AuthUserAddResponse)
+USER_GET: Final = _read(rpc.AuthUserGetRequest, rpc.AuthUserGetResponse)
+USER_LIST: Final = _read(rpc.AuthUserListRequest, rpc.AuthUserListResponse)
+USER_DELETE: Final = _write(rpc.AuthUserDeleteRequest, rpc.AuthUserDeleteResponse)
+USER_CHANGE_PASSWORD: Final = _write(rpc.AuthUserChangePasswordRequest, rpc.AuthUserChangePasswordResponse)
+USER_GRANT_ROLE: Final = _write(rpc.AuthUserGrantRoleRequest, rpc.AuthUserGrantRoleResponse)
+USER_REVOKE_ROLE: Final = _write(rpc.AuthUserRevokeRoleRequest, rpc.AuthUserRevokeRoleResponse)
+ROLE_ADD: Final = _write(rpc.AuthRoleAddRequest, rpc.AuthRoleAddResponse)
+ROLE_GET: Final = _read(rpc.AuthRoleGetRequest, rpc.AuthRoleGetResponse)
+ROLE_LIST: Final = _read(rpc.AuthRoleListRequest, rpc.AuthRoleListResponse)
+ROLE_DELETE: Final = _write(rpc.AuthRoleDeleteRequest, rpc.AuthRoleDeleteResponse)
+ROLE_GRANT_PERMISSION: Final = _write(rpc.AuthRoleGrantPermissionRequest, rpc.AuthRoleGrantPermissionResponse)
+ROLE_REVOKE_PERMISSION: Final = _write(rpc.AuthRoleRevokePermissionRequest, rpc.AuthRoleRevokePermissionResponse)
 
 # Streaming calls.
 WATCH_PATH: Final = "/etcdserverpb.Watch/Watch"

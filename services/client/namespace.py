@@ -1,17 +1,18 @@
 """Restrict a client to the keys below a prefix: its key `k` is `prefix + k` in the cluster.
 
-A client cannot name any key outside the prefix. The rules are those of etcd's client namespaces, and also apply to
-locks and elections. An empty key stays empty, so that the server rejects it, except in a watch, where it means the
-first key.
+The client library and the gRPC proxy use this rule. A client cannot name any key outside the prefix. The rules are
+those of etcd's client namespaces, and also apply to locks and elections. An empty key stays empty, so that the server
+rejects it, except in a watch, where it means the first key.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
-from quorate.client import methods
+from google.protobuf.message import Message
+
 from quorate.client.connection import Connection, T
 from quorate.client.errors import EtcdError
 from quorate.client.methods import A, Method, Q
@@ -27,110 +28,69 @@ FIRST_KEY: Final = b"\0"
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """Adds one prefix to keys, and removes it from answers."""
+    """Adds one prefix to the keys of requests, and removes it from answers. Other messages stay as they are."""
 
     prefix: bytes
 
-    def key(self, request: rpc.PutRequest | lock.UnlockRequest) -> None:
-        """One key."""
-        if request.key:
-            request.key = self.prefix + request.key
+    def add(self, request: Message) -> None:
+        """Add the prefix to every key of a request."""
+        match request:
+            case rpc.PutRequest() | lock.UnlockRequest() if request.key:
+                request.key = self.prefix + request.key
+            case rpc.RangeRequest() | rpc.DeleteRangeRequest() | rpc.Compare() | rpc.WatchCreateRequest() if (
+                request.key
+            ):
+                request.key = self.prefix + request.key
+                if request.range_end == FROM_KEY:
+                    request.range_end = prefix_end(self.prefix)
+                elif request.range_end:
+                    request.range_end = self.prefix + request.range_end
+            case rpc.TxnRequest():
+                for part in (*request.compare, *request.success, *request.failure):
+                    self.add(part)
+            case rpc.RequestOp() if kind := request.WhichOneof("request"):
+                self.add(getattr(request, kind))
+            case rpc.WatchRequest() if request.HasField("create_request"):
+                request.create_request.key = request.create_request.key or FIRST_KEY
+                self.add(request.create_request)
+            case lock.LockRequest() | election.CampaignRequest() | election.LeaderRequest():
+                request.name = self.prefix + request.name
+            case election.ProclaimRequest() | election.ResignRequest():
+                request.leader.name = self.prefix + request.leader.name
+                request.leader.key = self.prefix + request.leader.key
 
-    def interval(
-        self, request: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.Compare | rpc.WatchCreateRequest
-    ) -> None:
-        """A key and a range_end. "From this key on" ends at the end of the prefix."""
-        if not request.key:
-            return
-        request.key = self.prefix + request.key
-        if request.range_end == FROM_KEY:
-            request.range_end = prefix_end(self.prefix)
-        elif request.range_end:
-            request.range_end = self.prefix + request.range_end
+    def strip(self, answer: Message) -> None:
+        """Remove the prefix from every key of an answer. A lease lists only its keys within the namespace."""
+        match answer:
+            case rpc.RangeResponse():
+                self._strip_keys(answer.kvs)
+            case rpc.WatchResponse():
+                self._strip_keys(event.kv for event in answer.events)
+                self._strip_keys(event.prev_kv for event in answer.events)
+            case rpc.PutResponse():
+                self._strip_keys([answer.prev_kv])
+            case rpc.DeleteRangeResponse():
+                self._strip_keys(answer.prev_kvs)
+            case rpc.TxnResponse():
+                for response in answer.responses:
+                    if kind := response.WhichOneof("response"):
+                        self.strip(getattr(response, kind))
+            case rpc.RangeStreamResponse():
+                self.strip(answer.range_response)
+            case rpc.LeaseTimeToLiveResponse():
+                answer.keys[:] = [key.removeprefix(self.prefix) for key in answer.keys if key.startswith(self.prefix)]
+            case lock.LockResponse():
+                self._strip_keys([answer])
+            case election.CampaignResponse():
+                answer.leader.name = answer.leader.name.removeprefix(self.prefix)
+                self._strip_keys([answer.leader])
+            case election.LeaderResponse():
+                self._strip_keys([answer.kv])
 
-    def txn(self, request: rpc.TxnRequest) -> None:
-        """Comparisons and operations, nested ones included."""
-        for comparison in request.compare:
-            self.interval(comparison)
-        for operation in (*request.success, *request.failure):
-            match operation.WhichOneof("request"):
-                case "request_range":
-                    self.interval(operation.request_range)
-                case "request_put":
-                    self.key(operation.request_put)
-                case "request_delete_range":
-                    self.interval(operation.request_delete_range)
-                case "request_txn":
-                    self.txn(operation.request_txn)
-
-    def watch(self, request: rpc.WatchRequest) -> None:
-        """Convert the request for a new watcher. Cancel and progress requests have no keys."""
-        if request.WhichOneof("request_union") == "create_request":
-            create = request.create_request
-            create.key = create.key or FIRST_KEY
-            self.interval(create)
-
-    def name(self, request: lock.LockRequest | election.CampaignRequest | election.LeaderRequest) -> None:
-        """Convert the name of a lock or an election, which is a prefix of its keys."""
-        request.name = self.prefix + request.name
-
-    def leader_key(self, request: election.ProclaimRequest | election.ResignRequest) -> None:
-        """Convert the key that proves a candidate's leadership."""
-        request.leader.name = self.prefix + request.leader.name
-        request.leader.key = self.prefix + request.leader.key
-
-    def own(self, key: bytes) -> bytes:
-        """Remove the prefix from a key."""
-        return key.removeprefix(self.prefix)
-
-    def range_answer(self, answer: rpc.RangeResponse) -> None:
-        self._kvs(answer.kvs)
-
-    def put_answer(self, answer: rpc.PutResponse) -> None:
-        if answer.HasField("prev_kv"):
-            self._kvs([answer.prev_kv])
-
-    def delete_answer(self, answer: rpc.DeleteRangeResponse) -> None:
-        self._kvs(answer.prev_kvs)
-
-    def txn_answer(self, answer: rpc.TxnResponse) -> None:
-        for response in answer.responses:
-            match response.WhichOneof("response"):
-                case "response_range":
-                    self.range_answer(response.response_range)
-                case "response_put":
-                    self.put_answer(response.response_put)
-                case "response_delete_range":
-                    self.delete_answer(response.response_delete_range)
-                case "response_txn":
-                    self.txn_answer(response.response_txn)
-
-    def watch_answer(self, answer: rpc.WatchResponse) -> None:
-        for event in answer.events:
-            self._kvs([event.kv])
-            if event.HasField("prev_kv"):
-                self._kvs([event.prev_kv])
-
-    def lease_answer(self, answer: rpc.LeaseTimeToLiveResponse) -> None:
-        """Remove keys of other namespaces from the answer about a lease."""
-        kept = [self.own(key) for key in answer.keys if key.startswith(self.prefix)]
-        del answer.keys[:]
-        answer.keys.extend(kept)
-
-    def lock_answer(self, answer: lock.LockResponse) -> None:
-        answer.key = self.own(answer.key)
-
-    def campaign_answer(self, answer: election.CampaignResponse) -> None:
-        answer.leader.name = self.own(answer.leader.name)
-        answer.leader.key = self.own(answer.leader.key)
-
-    def leader_answer(self, answer: election.LeaderResponse) -> None:
-        if answer.HasField("kv"):
-            self._kvs([answer.kv])
-
-    def _kvs(self, kvs: Iterable[KeyValue]) -> None:
-        for kv in kvs:
-            kv.key = self.own(kv.key)
+    def _strip_keys(self, holders: Iterable[KeyValue | lock.LockResponse | election.LeaderKey]) -> None:
+        for holder in holders:
+            if key := holder.key:  # an assignment would create an absent pair
+                holder.key = key.removeprefix(self.prefix)
 
 
 class NamespacedConnection(Connection):
@@ -139,20 +99,6 @@ class NamespacedConnection(Connection):
     def __init__(self, outer: Connection, prefix: bytes) -> None:
         self._outer = outer
         self._space = Namespace(prefix)
-        inward: dict[str, Callable[[Any], None]] = {
-            methods.RANGE.path: self._space.interval,
-            methods.PUT.path: self._space.key,
-            methods.DELETE_RANGE.path: self._space.interval,
-            methods.TXN.path: self._space.txn,
-        }
-        outward: dict[str, Callable[[Any], None]] = {
-            methods.RANGE.path: self._space.range_answer,
-            methods.PUT.path: self._space.put_answer,
-            methods.DELETE_RANGE.path: self._space.delete_answer,
-            methods.TXN.path: self._space.txn_answer,
-            methods.LEASE_TIME_TO_LIVE.path: self._space.lease_answer,
-        }
-        self._inward, self._outward = inward, outward
 
     @property
     def endpoints(self) -> list[str]:
@@ -162,14 +108,8 @@ class NamespacedConnection(Connection):
         return self._outer.deadline(timeout_s)
 
     async def call(self, method: Method[Q, A], request: Q, timeout_s: float | None = None) -> A:
-        if (rewrite := self._inward.get(method.path)) is not None:
-            rewritten = type(request)()
-            rewritten.CopyFrom(request)
-            rewrite(rewritten)
-            request = rewritten
-        answer = await self._outer.call(method, request, timeout_s)
-        if (rewrite := self._outward.get(method.path)) is not None:
-            rewrite(answer)
+        answer = await self._outer.call(method, self._prefixed(request), timeout_s)
+        self._space.strip(answer)
         return answer
 
     async def sign_in(self, deadline: float | None = None) -> str | None:
@@ -187,14 +127,11 @@ class NamespacedConnection(Connection):
         return await self._outer.download(path, request, decode, timeout_s)
 
     def watching(self, request: rpc.WatchRequest) -> bytes:
-        rewritten = rpc.WatchRequest()
-        rewritten.CopyFrom(request)
-        self._space.watch(rewritten)
-        return self._outer.watching(rewritten)
+        return self._outer.watching(self._prefixed(request))
 
     def watched(self, message: bytes) -> rpc.WatchResponse:
         answer = self._outer.watched(message)
-        self._space.watch_answer(answer)
+        self._space.strip(answer)
         return answer
 
     def forget_token(self, error: EtcdError) -> bool:
@@ -202,3 +139,9 @@ class NamespacedConnection(Connection):
 
     async def close(self) -> None:
         """Do nothing, because the connections belong to the other client."""
+
+    def _prefixed(self, request: Q) -> Q:
+        copy = type(request)()
+        copy.CopyFrom(request)
+        self._space.add(copy)
+        return copy

@@ -20,14 +20,14 @@ from quorate.client import methods
 from quorate.client.errors import NoEndpointsError
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.cache import Cache, Interval, written_by
-from quorate.proxy.namespace import Rewriting
+from quorate.proxy.namespace import Rewriter
 from quorate.proxy.tallies import Figures, Tallies
 from quorate.proxy.upstream import READS, Metadata, Upstream, failed
 from quorate.proxy.watch_source import WATCH
 from quorate.proxy.watching import Watches
 from quorate.wire.errors import MALFORMED_REQUEST, Code
 
-UNCHANGED: Final = Rewriting(bytes, bytes)
+UNCHANGED: Final = Rewriter(bytes, bytes)
 IDENTITY: Final = ("authorization", "token", "hasleader")  # the metadata that decides what a caller may see
 
 Local = Callable[[bytes], Awaitable[bytes]]  # a method the proxy answers itself
@@ -39,7 +39,7 @@ class Exchange:
     def __init__(
         self,
         upstream: Upstream,
-        rewritings: Mapping[str, Rewriting],
+        rewriters: Mapping[str, Rewriter],
         local: Mapping[str, Local],
         tallies: Tallies,
         *,
@@ -47,7 +47,7 @@ class Exchange:
     ) -> None:
         """`is_ordered`: a serializable read never returns an older state than the previous one."""
         self._upstream = upstream
-        self._rewritings = rewritings
+        self._rewriters = rewriters
         self._local = local
         self._tallies = tallies
         self._is_ordered = is_ordered
@@ -74,8 +74,8 @@ class Exchange:
         self, path: str, requests: AsyncIterator[bytes], metadata: Metadata, timeout_s: float | None
     ) -> AsyncGenerator[bytes, None]:
         """The answers to a stream of requests."""
-        rewriting = self._rewritings.get(path, UNCHANGED)
-        inward = (rewriting.request(request) async for request in requests)
+        rewriter = self._rewriters.get(path, UNCHANGED)
+        inward = (rewriter.request(request) async for request in requests)
         with self._counted(path):
             if path == WATCH:
                 answers = self._watches.converse(inward, identity(metadata))
@@ -83,11 +83,11 @@ class Exchange:
                 answers = self._stream(path, inward, metadata, timeout_s)
             async with contextlib.aclosing(answers):
                 async for answer in answers:
-                    yield rewriting.answer(answer)
+                    yield rewriter.answer(answer)
 
     async def _forward(self, path: str, request: bytes, metadata: Metadata, timeout_s: float | None) -> bytes:
-        rewriting = self._rewritings.get(path, UNCHANGED)
-        return rewriting.answer(await self._upstream.ask(path, rewriting.request(request), metadata, timeout_s))
+        rewriter = self._rewriters.get(path, UNCHANGED)
+        return rewriter.answer(await self._upstream.ask(path, rewriter.request(request), metadata, timeout_s))
 
     async def _read(self, octets: bytes, metadata: Metadata, timeout_s: float | None) -> bytes:
         """Answer a Range. A serializable one may be answered from the cache."""

@@ -34,7 +34,7 @@ from quorate.proxy.exchange import Exchange
 from quorate.proxy.forwarding import Forwarding
 from quorate.proxy.front import Front
 from quorate.proxy.json_calls import JsonCalls
-from quorate.proxy.namespace import rewritings
+from quorate.proxy.namespace import rewriters
 from quorate.proxy.pages import application
 from quorate.proxy.registration import Registration, listed, stay_registered
 from quorate.proxy.tallies import Tallies
@@ -144,8 +144,8 @@ def _exchange(proxy: GrpcProxy, upstream: Upstream, tallies: Tallies) -> Exchang
     local: dict[str, Callable[[bytes], Awaitable[bytes]]] = {}
     if proxy.registration.address:
         local[MEMBER_LIST.path] = lambda _request: listed(upstream, proxy.registration)
-    rewriting = rewritings(proxy.namespace) if proxy.namespace else {}
-    return Exchange(upstream, rewriting, local, tallies, is_ordered=proxy.is_ordered)
+    rewriter = rewriters(proxy.namespace) if proxy.namespace else {}
+    return Exchange(upstream, rewriter, local, tallies, is_ordered=proxy.is_ordered)
 
 
 async def _grpc_server(exchange: Exchange, options: tuple[tuple[str, int], ...], path: str) -> grpc.aio.Server:
