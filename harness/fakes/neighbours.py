@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness.deadlines import MissedDeadline
-from quorate.consensus.members.membership import Membership
+from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.frames import PeerMessage
+from quorate.consensus.peers.snapshot_transfer import Snapshot
 from quorate.wire.messages import (
     APPLIED,
     CHUNK,
@@ -223,10 +224,9 @@ class FakeApi(Neighbour):
 class NoNetwork:
     """The network of a cluster with one member."""
 
-    has_leader = False
-
     def __init__(self) -> None:
         self.sent: list[PeerMessage] = []
+        self.transfers: list[tuple[Member, Snapshot]] = []  # they never end
 
     def send(self, message: PeerMessage) -> None:
         self.sent.append(message)
@@ -243,27 +243,8 @@ class NoNetwork:
     def level_of(self, number: int) -> int | None:
         return None
 
-
-class NoCourier:
-    """The snapshot transfer of a cluster with one member."""
-
-    def send(self, number: int, index: int = 0) -> None:
-        raise AssertionError("nobody to send to")
-
-    def image_taken(self, index: int, term: int, path: str) -> None:
-        raise AssertionError("nobody asked")
-
-    def install_path(self, index: int) -> str | None:
-        return None
-
-    def installed(self, index: int) -> None:
-        return
-
-    def held_index(self) -> int | None:
-        return None
-
-    def tick(self, now: float) -> None:
-        return
+    def send_snapshot(self, member: Member, snapshot: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:
+        self.transfers.append((member, snapshot))
 
 
 async def until(condition: Callable[[], object], deadline_s: float = DEADLINE_S) -> None:

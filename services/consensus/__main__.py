@@ -7,22 +7,25 @@ import contextlib
 import os
 import random
 import ssl
-from functools import partial
+from collections.abc import Callable
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.consensus.cluster.handover import hand_over, successor
-from quorate.consensus.cluster.snapshots import Snapshots
 from quorate.consensus.log.wal import SEGMENT_BYTES, NoSpace
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver
-from quorate.consensus.node import make_driver
-from quorate.consensus.peers.client_calls import ClientCalls
+from quorate.consensus.member import Host, LocalMember
+from quorate.consensus.members.known_members import known_membership
+from quorate.consensus.members.membership import Membership
 from quorate.consensus.peers.connections import Contexts, listen
 from quorate.consensus.peers.handshake import REMOVED_TEXT
+from quorate.consensus.peers.port import ClientCalls, Handlers, PeerPort
+from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
+from quorate.consensus.peers.traffic import RoundTrips, traffic_json
 from quorate.consensus.peers.transport import Peers, PeerSettings
-from quorate.consensus.process import Process
-from quorate.consensus.raft.messages import NOBODY
+from quorate.consensus.raft.messages import NOBODY, InstallSnapshot
 from quorate.consensus.recovery.lost_log import AILMENT as LOST_LOG
 from quorate.consensus.recovery.lost_log import Help, Stopped
 from quorate.consensus.recovery.replacement import Claim, asking
@@ -33,6 +36,7 @@ from quorate.consensus.start.new_cluster import go_alone
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET
 from quorate.node.process import lifecycle, memory
+from quorate.node.process.late_import import LateImport
 from quorate.node.process.lifecycle import OperatorError, StartAgain
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
@@ -50,6 +54,7 @@ log = logs.named()
 ALPN: Final = ["http/1.1", "h2"]  # members offer no protocol, gRPC clients only h2
 SEGMENT_VARIABLE: Final = "QUORATE_WAL_SEGMENT_BYTES"  # for tests on small disks
 TERMS_APART_MAX: Final = 1 << 20  # bounds the gap between two histories after --force-new-cluster
+IMPORT_POLL_S: Final = 0.1
 REMOVED_GRACE_S: Final = 1.0  # etcd stops a removed member one second later
 
 
@@ -72,17 +77,34 @@ async def main(config: Config) -> None:
     bootstrap.prepare_directory(snapshots_path)
     config.run_path.mkdir(mode=0o700, parents=True, exist_ok=True)
     endpoint = Endpoint(config.run_path, Address(Part.CONSENSUS))
-    driver = make_driver(config, start, endpoint, random.Random(start.meta.member_id ^ system.clock.time_ns()))  # noqa: S311 - no secret
+    rng = random.Random(start.meta.member_id ^ system.clock.time_ns())  # noqa: S311 - no secret
     settings = peer_settings(config, start, files, server_context, client_context)
-    snapshots = Snapshots(loop, driver, settings, snapshots_path)
     removed = asyncio.Event()
-    peers = Peers(loop, settings, driver.membership, driver.enqueue, removed.set, snapshots.receive)
-    process = Process(driver, config, start, peers, snapshots, removed, expiry)
-    peers.on_client = ClientCalls(config.run_path / CALLS_SOCKET).take
-    peers.start(listeners)
-    driver.start(process, config.api_workers, hasten=start.is_new or config.initial_election_tick_advance)
+
+    def collector() -> Callable[[], bytes]:
+        from quorate.consensus.metrics import Metrics
+
+        return Metrics(member, peers, receiver, round_trips, expiry).render
+
+    def traffic() -> str:
+        return traffic_json(peers, round_trips, driver.intake.received_appends, start.wal.syncs)
+
+    def install(message: InstallSnapshot, membership: Membership) -> None:
+        driver.install_snapshot(message, membership)
+        driver.turn()
+
+    peers: Peers = Peers(loop, settings, start.meta.membership, started_members(start), lambda: driver, removed.set)
+    metrics = LateMetrics(collector, lambda: driver.schedule())
+    member: LocalMember = LocalMember(config, start, endpoint, peers, Host(removed.set, metrics.read, traffic), rng)
+    driver: Driver = member.driver
+    round_trips = RoundTrips(peers)
+    receiver = SnapshotReceiver(loop, snapshots_path, install)
+    clients = ClientCalls(config.run_path / CALLS_SOCKET)
+    handlers = Handlers(member.inquiries.answer, member.replacing.answer, receiver.receive, clients.take)
+    port = PeerPort(loop, settings, peers, driver, handlers, listeners)
+    driver.start(config.api_workers, hasten=start.is_new or config.initial_election_tick_advance)
     memory.release()
-    watching = [loop.create_task(process.round_trips.watch())]
+    watching = [loop.create_task(round_trips.watch())]
     if expiry is not None:
         watching.append(loop.create_task(expiry.watch()))
     try:
@@ -95,10 +117,34 @@ async def main(config: Config) -> None:
         for task in watching:
             task.cancel()
         driver.stop()
-        snapshots.close()
-        peers.close()
-        endpoint.close()
+        for part in (driver.snapshots, receiver, port, peers, endpoint):
+            part.close()
     start.wal.close()
+
+
+class LateMetrics:
+    """Answers requests for metrics. The first one starts the import of their library, which costs memory."""
+
+    def __init__(self, collector: Callable[[], Callable[[], bytes]], schedule: Callable[[], None]) -> None:
+        """`collector` is called once after the import. Its result renders the metrics in Prometheus' text format."""
+        self._collector = cache(collector)
+        self._schedule = schedule
+        self._import: LateImport | None = None
+
+    def read(self, answer: Callable[[bytes], None]) -> None:
+        """Pass the metrics to `answer`, now or after the import."""
+        self._import = self._import or LateImport("quorate.consensus.metrics")
+        if self._import.is_done:
+            answer(self._collector()())
+            self._schedule()
+        else:
+            asyncio.get_running_loop().call_later(IMPORT_POLL_S, self.read, answer)
+
+
+def started_members(start: Start) -> set[int]:
+    """The members that have published themselves, according to the whole log."""
+    known = known_membership(start.meta.membership, start.wal.recovered, start.wal.last_index)
+    return {member.id for member in known.members.values() if member.client_urls}
 
 
 async def begun(config: Config, client_context: Contexts, stop: asyncio.Event) -> Start | None:
@@ -143,7 +189,7 @@ async def ended(driver: Driver, stop: asyncio.Event, removed: asyncio.Event) -> 
 async def resign(driver: Driver) -> None:
     """If this member leads, transfer the leadership to another voter. Wait at most two election timeouts for it."""
     core = driver.core
-    if not hand_over(driver, successor(driver)):
+    if not hand_over(driver.replica, successor(driver.replica)):
         return
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(2 * driver.times.election_s):

@@ -10,10 +10,10 @@ from harness.fuzzing.live.node import live, rest_of
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers import peer_requests
-from quorate.consensus.cluster.snapshots import Described
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import frames
 from quorate.consensus.peers.handshake import BULK, SNAPSHOT, URGENT, Hello, pack_hello
+from quorate.consensus.peers.snapshot_transfer import Described
 
 STRANGER: Final = 0x5
 REQUEST, STREAM, SNAPSHOT_OF, CALL = range(4)

@@ -17,17 +17,19 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, cast
 
-from harness.fakes.neighbours import NoCourier, NoNetwork
+from harness.fakes.neighbours import NoNetwork
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers import raft as of_raft
-from quorate.consensus import node
-from quorate.consensus.cluster.calls import Calls
+from quorate.consensus.cluster.calls import Calls, Reports
+from quorate.consensus.cluster.gate import Gate
 from quorate.consensus.cluster.publisher import Publisher
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
 from quorate.consensus.loop.driver import Driver
-from quorate.consensus.loop.interfaces import Parts, Times
+from quorate.consensus.loop.replica import Times
+from quorate.consensus.loop.storage_stream import Disk
+from quorate.consensus.members.known_members import KnownMembers, known_membership
 from quorate.consensus.members.membership import (
     Member,
     Membership,
@@ -43,6 +45,7 @@ from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.members.rules import Rules
 from quorate.consensus.peers import frames
 from quorate.consensus.peers.frames import PeerMessage
+from quorate.consensus.peers.snapshot_transfer import received_path
 from quorate.consensus.raft import confchange
 from quorate.consensus.raft import messages as raft
 from quorate.consensus.raft.core import RaftCore
@@ -141,23 +144,6 @@ class QuietLoop:
     remove_reader = call_at = call_later = call_soon = add_reader
 
 
-class Courier(NoCourier):
-    """Its snapshot is always the last one that a message named."""
-
-    def __init__(self) -> None:
-        self.index = 0
-
-    def send(self, number: int, index: int = 0) -> None:
-        assert number
-        assert index >= 0
-
-    def image_taken(self, index: int, term: int, path: str) -> None:
-        return
-
-    def install_path(self, index: int) -> str | None:
-        return "image" if index == self.index else None
-
-
 class World:
     """One member: the surroundings of its driver, and the state of storage."""
 
@@ -171,21 +157,31 @@ class World:
             RaftConfig(id=OWN), random.Random(1), hard_state=HardState(), conf_state=FOUNDED.conf, storage=self.wal
         )
         self.endpoint = QuietEndpoint()
-        loop, times = cast("Any", QuietLoop()), Times(0.1, 1.0)
-        self.driver = driver = Driver(loop, cast("Any", self.endpoint), core, self.wal, meta, files, 0, times, 10)
-        self.network, self.courier = NoNetwork(), Courier()
-        self.calls = Calls(driver, Rules(strict=True, learners_max=1))
-        publisher = Publisher(driver, "one", ["http://m1:2379"])
-        parts: Any = Parts(self.network, self.courier)
-        parts.take_call, parts.take_peer_call, parts.tick = (
-            self.calls.take,
-            self.calls.take_peer,
-            publisher.propose_missing,
+        self.network = NoNetwork()
+        loop, endpoint = cast("Any", QuietLoop()), cast("Any", self.endpoint)
+        disk = Disk(self.wal, meta, files, directory, is_new=False, is_recovering=False)
+        self.driver = driver = Driver(
+            loop, endpoint, self.network, self, disk, core, KnownMembers(FOUNDED), Times(0.1, 1.0), 10
         )
+        gate = Gate(driver.replica)
+        reports = Reports(lambda: driver.stream.applied_index, list, str, driver.snapshots.send)
+        rules = Rules(strict=True, learners_max=1)
+        self.calls = Calls(driver.replica, rules, gate, driver.reads, driver.direct_reads, reports)
+        publisher = Publisher(driver.replica, gate, "one", ["http://m1:2379"], driver.roles.on_published)
+        self.on_tick = publisher.propose_missing
         self.applied_index = 0
         self.counted_on = 0  # the last entry that a leader assumed to be acknowledged, since the last turn
-        driver.start(parts, hasten=False)
+        driver.start(hasten=False)
         self._say_hello(Address(Part.STORAGE), STORAGE_HELLO.pack(0, 0))
+
+    def on_peer_message(self, message: PeerMessage) -> None:
+        if isinstance(message, frames.Call | frames.CallReply):
+            self.calls.take_peer(message)
+
+    def on_membership_change(self) -> None:
+        return
+
+    on_new_leader = on_membership_change
 
     def _say_hello(self, address: Address, hello: bytes) -> None:
         self.driver._opened(cast("Channel", self.endpoint.channels[address]), hello)
@@ -257,7 +253,7 @@ class World:
         assert meta is not None
         kinds = frozenset((int(EntryKind.CONF), int(EntryKind.ATTR)))
         wal = Wal.recover(self.directory, SEGMENT_BYTES, fsync=False, keep_kinds=kinds)
-        again = node.known_membership(meta.membership, wal.recovered, seen)
+        again = known_membership(meta.membership, wal.recovered, seen)
         wal.abandon()
         assert again.members == membership.members
         assert again.conf == membership.conf
@@ -371,7 +367,7 @@ def act(octets: Octets, member: World) -> None:
                 arriving = membership_from_json(cast("Any", fields))
             except (ValueError, AttributeError):
                 return
-            member.courier.index = install.snapshot.index
+            received_path(member.directory, install.snapshot.index).touch()
             snapshot = install.snapshot._replace(conf_state=arriving.conf)
             driver.install_snapshot(install._replace(snapshot=snapshot), arriving)
             member.turn()

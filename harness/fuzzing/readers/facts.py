@@ -8,9 +8,9 @@ from typing import Final
 import google_crc32c
 
 from harness.fuzzing.octets import Octets, odd
-from quorate.consensus.cluster.snapshots import Described
 from quorate.consensus.members import membership
 from quorate.consensus.members.membership import Member, Membership, Meta, pack_meta, unpack_meta
+from quorate.consensus.peers.snapshot_transfer import Described
 from quorate.consensus.raft import confchange
 from quorate.consensus.raft.messages import ConfState
 

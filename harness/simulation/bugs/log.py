@@ -149,13 +149,13 @@ def the_log_is_dropped_before_the_database_is_durable(patch: Patch) -> None:
 
 
 def an_image_claims_a_newer_index(patch: Patch) -> None:
-    from quorate.consensus.cluster.snapshots import Snapshots
+    from quorate.consensus.loop.snapshots import SnapshotSender
 
-    taken = Snapshots.image_taken
+    taken = SnapshotSender.image_taken
     patch.setattr(
-        Snapshots,
+        SnapshotSender,
         "image_taken",
-        lambda self, index, term, path: taken(self, max(index, self._driver.core.commit_index), term, path),
+        lambda self, index, term, path: taken(self, max(index, self._replica.core.commit_index), term, path),
     )
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus.cluster import fitness, handover
+from quorate.consensus.cluster import fitness
 from quorate.consensus.cluster.fitness import Facts, Fitness
 from quorate.consensus.log import loss_mark, wal_format
 from quorate.consensus.loop import histories
@@ -84,8 +84,8 @@ def a_slow_request_moves_the_leadership(patch: Patch) -> None:
 
 def an_idle_leader_ignores_its_hung_storage(patch: Patch) -> None:
     """Storage is judged only while a write waits, although it also has to end leases."""
-    facts_of = handover.facts_of
-    patch.setattr(handover, "facts_of", lambda driver, now: replace(facts_of(driver, now), needs_storage=False))
+    tick = Fitness.tick
+    patch.setattr(Fitness, "tick", lambda self, facts: tick(self, replace(facts, needs_storage=False)))
 
 
 def only_the_newest_confirmation_counts(patch: Patch) -> None:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from harness.simulation.whole import courier
 from harness.simulation.whole.system.world import SECOND, World, below
-from quorate.consensus.members.membership import Membership
+from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import handshake
 from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
+from quorate.consensus.peers.snapshot_transfer import Snapshot
 from quorate.consensus.raft.messages import Forward
 
 if TYPE_CHECKING:
@@ -116,7 +119,6 @@ class NodeNetwork:
     """The network from the view of one member's driver."""
 
     def __init__(self, network: SimNetwork, node: SimNode) -> None:
-        self.has_leader = False
         self._network = network
         self._node = node
         self._queue: list[PeerMessage] = []
@@ -142,6 +144,9 @@ class NodeNetwork:
         for number in sorted(membership.removed - self._removed):
             self._network.world.after(REDIAL, self._network.dialled_in_vain, self._node, number)
         self._removed = membership.removed
+
+    def send_snapshot(self, member: Member, snapshot: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:
+        courier.send(self._node, member.id, snapshot, term, on_end)
 
     def _was_dialled_by(self, number: int) -> bool:
         """Whether the other member opened streams to this one. It may know this member without being known here."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from harness.faults.failing_sqlite import FULL, IO_ERRORS, Failure
 from harness.simulation.whole.config import NodeKnobs, make_config, peer_url
-from harness.simulation.whole.courier import SimSnapshots, write_image
+from harness.simulation.whole.courier import write_image
 from harness.simulation.whole.faults.bit_flips import Asking, Waits
 from harness.simulation.whole.network import NodeNetwork
 from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
@@ -29,10 +29,9 @@ from quorate.api.calls.watches import Watches
 from quorate.consensus.log.wal import NoSpace
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver, LogFailed
+from quorate.consensus.member import Host, LocalMember
 from quorate.consensus.members.membership import Membership
-from quorate.consensus.node import Node, make_driver
 from quorate.consensus.peers.frames import PeerMessage
-from quorate.consensus.peers.transport import PeerSettings
 from quorate.consensus.raft.messages import InstallSnapshot
 from quorate.consensus.recovery.lost_log import Help
 from quorate.consensus.start import bootstrap
@@ -66,7 +65,7 @@ class ConsensusHost:
         self.node = node
         self.process = Process(node.cluster.world, f"{node.name}.consensus", node.clock)
         self.driver: Driver | None = None
-        self.parts: Node | None = None
+        self.member: LocalMember | None = None
         self.loop: Loop | None = None
         self.is_removed = False
         self.process.after_event = self._after_event
@@ -83,19 +82,16 @@ class ConsensusHost:
         cluster.network.by_id[node.member_id] = node
         cluster.ledger.watch_log(node, start.wal)
         endpoint = Endpoint(node.config.run_path, Address(Part.CONSENSUS))
-        driver = self.driver = make_driver(node.config, start, endpoint, random.Random(process.rng.getrandbits(48)))
-        driver.known_level = node.level
+        network, rng = NodeNetwork(cluster.network, node), random.Random(process.rng.getrandbits(48))
+        self.member = LocalMember(node.config, start, endpoint, network, Host(self._removed), rng, node.level)
+        driver = self.driver = self.member.driver
         core = driver.core._state
         links = cluster.plan.links
         core.config = replace(
             core.config, apply_bytes_max=links.apply_bytes_max, apply_lag_entries_max=links.lag_entries_max
         )
-        settings = PeerSettings(node.member_id, 1.0, 5000, cast("Any", None))
-        network = NodeNetwork(cluster.network, node)
         network.update(driver.membership)
-        parts = self.parts = Node(driver, node.config, start, network, SimSnapshots(node, self.loop, driver, settings))
-        parts.removed = self._removed  # type: ignore[method-assign]
-        driver.start(parts, 1, hasten=start.is_new or process.rng.random() < 0.5)
+        driver.start(hasten=start.is_new or process.rng.random() < 0.5)
 
     def turn_away(self, number: int) -> None:
         """A peer rejects a removed member. This machine may run another member by now."""
@@ -109,8 +105,8 @@ class ConsensusHost:
     @property
     def has_healed(self) -> bool:
         """Whether it serves, votes again if it did before, and lacks no entry."""
-        driver, parts = self.driver, self.parts
-        if driver is None or parts is None or parts.rejoining.is_recovering or parts.rebuilding.is_waiting:
+        driver, member = self.driver, self.member
+        if driver is None or member is None or member.rejoining.is_recovering or member.rebuilding.is_waiting:
             return False
         return driver.stream.has(max(1, driver.core.commit_index))
 
@@ -497,7 +493,7 @@ class SimNode:
             if host is self.storage:
                 self.storage.lose(self._had_power_loss and why is None, self.rng)
             elif host is self.consensus:
-                self.consensus.driver = self.consensus.parts = None
+                self.consensus.driver = self.consensus.member = None
                 if not isinstance(why, Waits):
                     self.asking.forget()
                 self.cluster.ledger.ended(self)
@@ -551,8 +547,7 @@ class SimNode:
         if driver is None or not self.consensus.process.is_up:
             raise OSError("connection refused")
         known = driver.membership
-        is_current = driver.network.has_leader and not driver.core.awaits_commit
-        return Known(known.cluster_id, known.ordered(), driver.seen_index if is_current else 0)
+        return Known(known.cluster_id, known.ordered(), driver.standing()[1])
 
 
 def tells_loss(why: BaseException) -> bool:

@@ -16,13 +16,14 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.wrappers_pb2 import StringValue
 
 from quorate.consensus.cluster.gate import Gate
-from quorate.consensus.loop.driver import Driver
+from quorate.consensus.loop.direct_reads import DirectReads
+from quorate.consensus.loop.reads import Reads
+from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members import membership as format_of
 from quorate.consensus.members.membership import Member, Membership, member_id
 from quorate.consensus.members.rules import Rules, check_add, check_remove, check_urls_free, checked_urls
 from quorate.consensus.peers.frames import Call, CallReply
 from quorate.consensus.raft.messages import NOBODY, ConfChange, ConfChangeKind, EntryKind, Refusal
-from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors, levels, system
@@ -50,6 +51,15 @@ class Condition(NamedTuple):
     late: EtcdError
 
 
+class Reports(NamedTuple):
+    """The other parts of the member, as far as the answers to calls need them."""
+
+    applied_index: Callable[[], int]
+    ailments: Callable[[], list[str]]  # for the status
+    traffic: Callable[[], str]  # JSON for the v2 API
+    send_snapshot: Callable[[int, int], None]  # to a member, not older than an index
+
+
 class Promotions:
     """Counts the results of learner promotions on this member while it leads."""
 
@@ -73,15 +83,25 @@ class Promotions:
 class Calls:
     """Answers CLUSTER_CALLs of the api workers, and calls forwarded by other members."""
 
-    def __init__(self, driver: Driver, rules: Rules) -> None:
-        self._driver = driver
-        self._rules = rules
+    def __init__(
+        self,
+        replica: Replica,
+        rules: Rules,
+        gate: Gate,
+        reads: Reads,
+        direct_reads: DirectReads,
+        reports: Reports,
+    ) -> None:
         self.promotions = Promotions()
-        self.figures: Callable[[], str] = str  # JSON for the v2 API
-        self.gate = Gate(driver)
+        self._replica = replica
+        self._rules = rules
+        self._gate = gate
+        self._reads = reads
+        self._direct_reads = direct_reads
+        self._reports = reports
         self._waiting: list[Condition] = []
         self._passed_on: dict[int, tuple[Answer, float]] = {}
-        self._number = driver.first_number  # unique, as an old answer may arrive after a restart
+        self._number = replica.first_number  # unique, as an old answer may arrive after a restart
 
     # --- coming in ---
 
@@ -95,13 +115,13 @@ class Calls:
             else:
                 packed = outcome.SerializeToString()
                 channel.send(Kind.CLUSTER_REPLY, CLUSTER_REPLY.pack(number, 0), packed)
-            self._driver.schedule()
+            self._replica.schedule()
 
         self.perform(ClusterOp(op), body[CLUSTER_CALL.size :], answer)
 
     def take_peer(self, message: Call | CallReply) -> None:
         """Handle a call forwarded by another member, or the answer to a call forwarded by this one."""
-        driver = self._driver
+        replica = self._replica
         if isinstance(message, CallReply):
             answer, _ = self._passed_on.pop(message.number, (None, 0.0))
             if answer is not None:
@@ -113,18 +133,18 @@ class Calls:
                 error_id, body = outcome.id, b""
             else:
                 error_id, body = 0, outcome.SerializeToString()
-            driver.network.send(
-                CallReply(driver.member_id, message.from_id, driver.core.term, message.number, error_id, body)
+            replica.network.send(
+                CallReply(replica.id, message.from_id, replica.core.term, message.number, error_id, body)
             )
-            driver.schedule()
+            replica.schedule()
 
         if message.op == ClusterOp.IMAGE:
-            if driver.core.role is RaftRole.LEADER:
+            if replica.is_leader:
                 log.info("a member needs an image", member_id=f"{message.from_id:x}")
-                driver.courier.send(message.from_id, int.from_bytes(message.body[:INDEX_BYTES], "little"))
+                self._reports.send_snapshot(message.from_id, int.from_bytes(message.body[:INDEX_BYTES], "little"))
         elif message.op not in _OPS:
             reply(errors.MALFORMED_REQUEST)
-        elif driver.core.role is RaftRole.LEADER:
+        elif replica.is_leader:
             self.perform(ClusterOp(message.op), message.body, reply)
         else:
             reply(errors.NOT_LEADER)
@@ -136,7 +156,7 @@ class Calls:
             response = rpc.MemberAddResponse.FromString(reply.body)  # has all fields of the other answers
         except (KeyError, DecodeError):
             return errors.MALFORMED_REQUEST
-        response.header.member_id = self._driver.member_id
+        response.header.member_id = self._replica.id
         return response
 
     def perform(self, op: ClusterOp, body: bytes, answer: Answer) -> None:
@@ -157,11 +177,11 @@ class Calls:
             case ClusterOp.MOVE_LEADER:
                 self._move_leader(rpc.MoveLeaderRequest.FromString(body).targetID, answer)
             case ClusterOp.VERSION:
-                answer(rpc.DowngradeResponse(version=self._driver.membership.cluster_version))
+                answer(rpc.DowngradeResponse(version=self._replica.membership.cluster_version))
             case ClusterOp.IMAGE:
                 answer(errors.MALFORMED_REQUEST)
             case ClusterOp.FIGURES:
-                answer(StringValue(value=self.figures()))
+                answer(StringValue(value=self._reports.traffic()))
             case ClusterOp.LEVEL:
                 self._raise_level(body, answer)
             case ClusterOp.DOWNGRADE:
@@ -173,9 +193,9 @@ class Calls:
 
     def header(self) -> rpc.ResponseHeader:
         """The header of etcd's cluster calls, which has no revision."""
-        driver = self._driver
+        replica = self._replica
         return rpc.ResponseHeader(
-            cluster_id=driver.membership.cluster_id, member_id=driver.member_id, raft_term=driver.core.term
+            cluster_id=replica.membership.cluster_id, member_id=replica.id, raft_term=replica.core.term
         )
 
     def _member_list(self, request: rpc.MemberListRequest, answer: Answer) -> None:
@@ -183,27 +203,27 @@ class Calls:
             answer(rpc.MemberListResponse(header=self.header(), members=self._members()))
 
         if request.linearizable:
-            self._driver.reads.when_current(reply, system.clock.monotonic())
-            self._driver.schedule()
+            self._reads.when_current(reply, system.clock.monotonic())
+            self._replica.schedule()
         else:
             reply()
 
     def _members(self) -> list[rpc.Member]:
-        return [as_proto(member) for member in self._driver.membership.ordered()]
+        return [as_proto(member) for member in self._replica.membership.ordered()]
 
     def _status(self) -> rpc.StatusResponse:
-        driver = self._driver
-        core = driver.core
-        own = driver.membership.members.get(driver.member_id)
+        replica = self._replica
+        core = replica.core
+        own = replica.own
         return rpc.StatusResponse(
             header=self.header(),
             leader=core.leader_id,
             raftIndex=core.commit_index,
             raftTerm=core.term,
-            raftAppliedIndex=driver.stream.applied_index,
+            raftAppliedIndex=self._reports.applied_index(),
             isLearner=own is not None and own.is_learner,
-            storageVersion=driver.membership.cluster_version,  # etcd migrates the storage with the cluster
-            errors=([errors.NO_LEADER.text] if core.leader_id == NOBODY else []) + driver.parts.ailments(),
+            storageVersion=replica.membership.cluster_version,  # etcd migrates the storage with the cluster
+            errors=([errors.NO_LEADER.text] if core.leader_id == NOBODY else []) + self._reports.ailments(),
         )
 
     def _downgrade(self, request: rpc.DowngradeRequest) -> rpc.DowngradeResponse:
@@ -211,7 +231,7 @@ class Calls:
         etcd.
         """
         actions = rpc.DowngradeRequest.DowngradeAction
-        version = self._driver.membership.cluster_version
+        version = self._replica.membership.cluster_version
         if request.action == actions.CANCEL:
             return rpc.DowngradeResponse(header=self.header(), version=".".join(version.split(".")[:2]))
         if request.action not in actions.values():
@@ -227,35 +247,35 @@ class Calls:
 
     def _raise_level(self, body: bytes, answer: Answer) -> None:
         """Allow the features of a level, if all members know them. See `wire.levels`."""
-        driver = self._driver
+        replica = self._replica
         wanted = int.from_bytes(body, "little")
 
         def is_raised() -> bool:
-            done = driver.membership.level.number >= wanted
+            done = replica.membership.level.number >= wanted
             if done:
                 answer(rpc.MemberListResponse(header=self.header()))
             return done
 
         if is_raised():
             return
-        if objection := self.gate.objection(wanted):
+        if objection := self._gate.objection(wanted):
             raise CallFailed(replace(errors.TOO_OLD_MEMBER, text=objection))
-        if driver.core.role is not RaftRole.LEADER:
+        if not replica.is_leader:
             self._pass_on(ClusterOp.LEVEL, body, answer)
             return
-        if driver.core.propose(levels.pack(wanted), kind=EntryKind.ATTR) is not None:
+        if replica.core.propose(levels.pack(wanted), kind=EntryKind.ATTR) is not None:
             raise CallFailed(errors.TOO_MANY_REQUESTS)
-        self._wait(is_raised, answer, driver.times.request_s, errors.TIMEOUT)
+        self._wait(is_raised, answer, replica.times.request_s, errors.TIMEOUT)
 
     def _move_leader(self, target: int, answer: Answer) -> None:
-        driver = self._driver
-        core = driver.core
-        if core.role is not RaftRole.LEADER:
+        replica = self._replica
+        core = replica.core
+        if not self._replica.is_leader:
             raise CallFailed(errors.NOT_LEADER)
-        member = driver.membership.members.get(target)
+        member = replica.membership.members.get(target)
         if member is None or member.is_learner:
             raise CallFailed(errors.BAD_LEADER_TRANSFEREE)
-        if target != driver.member_id and core.transfer_leader(target) is not None:
+        if target != replica.id and core.transfer_leader(target) is not None:
             raise CallFailed(errors.BAD_LEADER_TRANSFEREE)
 
         def moved() -> bool:
@@ -263,14 +283,12 @@ class Calls:
                 answer(rpc.MoveLeaderResponse(header=self.header()))
             return core.leader_id == target
 
-        self._wait(moved, answer, driver.times.election_s * 2, errors.TIMEOUT_LEADER_TRANSFER)
+        self._wait(moved, answer, replica.times.election_s * 2, errors.TIMEOUT_LEADER_TRANSFER)
 
     # --- changes ---
 
     def _change(self, op: ClusterOp, body: bytes, answer: Answer) -> None:
-        driver = self._driver
-        core = driver.core
-        if core.role is not RaftRole.LEADER:
+        if not self._replica.is_leader:
             self._pass_on(op, body, answer)
             return
         match op:
@@ -288,24 +306,24 @@ class Calls:
                     counted(failed.error)
 
     def _pass_on(self, op: ClusterOp, body: bytes, answer: Answer) -> None:
-        driver = self._driver
+        replica = self._replica
 
         def try_now() -> bool:
-            core = driver.core
-            if core.role is RaftRole.LEADER:
+            core = replica.core
+            if replica.is_leader:
                 self.perform(op, body, answer)
                 return True
             if core.leader_id == NOBODY:
                 return False
             self._number += 1
-            deadline = system.clock.monotonic() + driver.times.request_s
+            deadline = system.clock.monotonic() + replica.times.request_s
             self._passed_on[self._number] = (answer, deadline)
-            driver.network.send(Call(driver.member_id, core.leader_id, core.term, self._number, op, body))
-            driver.schedule()
+            replica.network.send(Call(replica.id, core.leader_id, core.term, self._number, op, body))
+            replica.schedule()
             return True
 
         if not try_now():
-            self._wait(try_now, answer, driver.times.request_s, errors.TIMEOUT)
+            self._wait(try_now, answer, replica.times.request_s, errors.TIMEOUT)
 
     def _add(self, request: rpc.MemberAddRequest, answer: Answer) -> None:
         urls = checked_urls(request.peerURLs)
@@ -316,7 +334,7 @@ class Calls:
             if number in now.members or number in now.removed:
                 raise CallFailed(errors.MEMBER_EXIST)
 
-        membership = self._driver.membership
+        membership = self._replica.membership
         # With a second voter no entry is committed until that member runs, not even the one that adds it. So the
         # member gets its vote when it has the log, and the caller gets its answer at once, as from etcd.
         is_joining = not request.isLearner and len(membership.conf.voters) == 1
@@ -365,41 +383,41 @@ class Calls:
 
     def _has_log(self, number: int) -> bool:
         """True if the member has nearly the whole log, as far as the leader knows."""
-        core = self._driver.core
+        core = self._replica.core
         progress = core.progress()
         match_index = progress[number].match_index if number in progress else 0
         return match_index >= core.last_index * READY_SHARE
 
     def _give_votes(self) -> None:
         """Promote joining members that have the log, one at a time. Does nothing unless this member leads."""
-        core = self._driver.core
-        if core.role is not RaftRole.LEADER:
+        core = self._replica.core
+        if not self._replica.is_leader:
             return
-        for member in self._driver.membership.members.values():
+        for member in self._replica.membership.members.values():
             if member.is_joining and self._has_log(member.id):
                 if core.propose_conf_change([ConfChange(ConfChangeKind.ADD_VOTER, member.id)]) is None:
                     log.info("a member that was added has the log and gets its vote", member_id=f"{member.id:x}")
-                    self._driver.schedule()
+                    self._replica.schedule()
                 return
 
     def _update(self, request: rpc.MemberUpdateRequest, answer: Answer) -> None:
-        driver = self._driver
+        replica = self._replica
         number, urls = request.ID, tuple(request.peerURLs)
-        if number not in driver.membership.members:
+        if number not in replica.membership.members:
             raise CallFailed(errors.MEMBER_NOT_FOUND)
-        check_urls_free(driver.membership, urls, number)
-        if driver.core.propose(format_of.pack_peer_urls(number, urls), kind=EntryKind.ATTR) is not None:
+        check_urls_free(replica.membership, urls, number)
+        if replica.core.propose(format_of.pack_peer_urls(number, urls), kind=EntryKind.ATTR) is not None:
             raise CallFailed(errors.TOO_MANY_REQUESTS)
-        driver.schedule()
+        replica.schedule()
 
         def is_updated() -> bool:
-            member = driver.membership.members.get(number)
+            member = replica.membership.members.get(number)
             done = member is None or member.peer_urls == urls
             if done:
                 answer(rpc.MemberUpdateResponse(header=self.header(), members=self._members()))
             return done
 
-        self._wait(is_updated, answer, driver.times.request_s, errors.TIMEOUT)
+        self._wait(is_updated, answer, replica.times.request_s, errors.TIMEOUT)
 
     def change_conf(
         self,
@@ -415,45 +433,45 @@ class Calls:
         `check` raises CallFailed if the change is not allowed. It is called again while the call waits, because the
         previous change can alter the result.
         """
-        driver = self._driver
+        replica = self._replica
         proposed = False
 
         def advance() -> bool:
             nonlocal proposed
             if proposed:
-                done = is_done(driver.membership) and not driver.membership.conf.is_joint
+                done = is_done(replica.membership) and not replica.membership.conf.is_joint
                 if done:
                     answer(response())
                 return done
             try:
-                check(driver.membership)
+                check(replica.membership)
             except CallFailed as failed:
                 answer(failed.error)
                 return True
-            if driver.membership.conf != driver.core.conf_state:
+            if replica.membership.conf != replica.core.conf_state:
                 return False  # the previous change is committed but not applied yet, so `check` has not seen it
-            if not driver.direct_reads.have_ended():
+            if not self._direct_reads.have_ended():
                 return False
-            refusal = driver.core.propose_conf_change(changes, context)
+            refusal = replica.core.propose_conf_change(changes, context)
             if refusal in (Refusal.CONF_CHANGE_PENDING, Refusal.NOT_READY, Refusal.TRANSFERRING):
                 return False
             if refusal is not None:
                 answer(errors.MEMBER_NOT_ENOUGH_STARTED if refusal is Refusal.INVALID_CONF_CHANGE else errors.UNHEALTHY)
                 return True
             proposed = True
-            driver.schedule()
+            replica.schedule()
             return False
 
         if not advance():
-            self._wait(advance, answer, driver.times.request_s, errors.TIMEOUT)
+            self._wait(advance, answer, replica.times.request_s, errors.TIMEOUT)
 
     def active_members(self) -> set[int]:
         """Members that have been connected for at least ACTIVE_S, and this one."""
-        driver = self._driver
+        replica = self._replica
         limit = system.clock.monotonic() - ACTIVE_S
-        active = {driver.member_id}
-        for number in driver.membership.members:
-            since = driver.network.active_since(number)
+        active = {replica.id}
+        for number in replica.membership.members:
+            since = replica.network.active_since(number)
             if since is not None and since <= limit:
                 active.add(number)
         return active
@@ -465,7 +483,7 @@ class Calls:
             answer(errors.TOO_MANY_REQUESTS)
             return
         self._waiting.append(Condition(check, answer, system.clock.monotonic() + timeout_s, late))
-        self._driver.schedule()
+        self._replica.schedule()
 
     def check_waiting(self, now: float) -> None:
         """Check all waiting calls, and answer those that timed out."""

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.consensus.loop.driver import Driver
-from quorate.consensus.raft.messages import Role
+from quorate.consensus.loop.replica import Replica
 from quorate.node import logs
 from quorate.wire import levels
 
@@ -13,8 +12,8 @@ log = logs.named("cluster")
 class Gate:
     """Judges by what each connected member said when it connected, so a downgraded member counts as what it is now."""
 
-    def __init__(self, driver: Driver) -> None:
-        self._driver = driver
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
         self._logged: frozenset[str] = frozenset()
 
     def objection(self, wanted: int) -> str:
@@ -27,14 +26,14 @@ class Gate:
 
     def too_old(self) -> list[str]:
         """Names of the connected members that do not know the level in use. They get no further entries."""
-        used = self._driver.membership.level.number
+        used = self._replica.membership.level.number
         if not used:
             return []
         return sorted(name for name, level in self._known().items() if level is not None and level < used)
 
     def complaints(self) -> list[str]:
         """The members that are too old, for the status of the leader."""
-        if self._driver.core.role is not Role.LEADER:
+        if not self._replica.is_leader:
             return []
         return [self._complaint(name) for name in self.too_old()]
 
@@ -46,16 +45,16 @@ class Gate:
         self._logged = found
 
     def _complaint(self, name: str) -> str:
-        since = self._driver.membership.level.since
+        since = self._replica.membership.level.since
         return (
             f"quorate: member {name} is too old for this cluster and gets no new data: upgrade it to {since} or newer"
         )
 
     def _known(self) -> dict[str, int | None]:
-        driver = self._driver
+        replica = self._replica
         found: dict[str, int | None] = {}
-        for number in driver.core.conf_state.members():
-            member = driver.member(number)
+        for number in replica.core.conf_state.members():
+            member = replica.members.member(number)
             name = member.name if member is not None and member.name not in ("", *found) else f"{number:x}"
-            found[name] = driver.known_level if number == driver.member_id else driver.network.level_of(number)
+            found[name] = replica.known_level if number == replica.id else replica.network.level_of(number)
         return found

@@ -17,7 +17,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
-from quorate.consensus.loop.driver import Driver
+from quorate.consensus.loop.replica import Replica
 from quorate.consensus.peers.handshake import Request, answer, pack_response
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -26,12 +26,14 @@ from quorate.wire.identity import NODE, Need
 from quorate.wire.messages import (
     CONSENSUS_WORKER,
     ClusterOp,
+    Kind,
     Op,
     Origin,
     pack_chunk,
     pack_command,
     unpack_results,
 )
+from quorate.wire.sockets import Channel
 from quorate.wire.versions import release
 
 HASH_KV: Final = "/members/hashkv"
@@ -48,12 +50,20 @@ Perform = Callable[[ClusterOp, bytes, Callable[[Outcome], None]], None]
 class Inquiries:
     """Answers plain HTTP requests on the peer port."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, driver: Driver, perform: Perform, incarnation: int) -> None:
-        """`perform` executes a cluster call in the loop."""
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        replica: Replica,
+        storage: Channel,
+        perform: Perform,
+        standing: Callable[[], tuple[bool, int]],
+    ) -> None:
+        """`perform` executes a cluster call in the loop. `standing` is the driver's."""
         self._loop = loop
-        self._driver = driver
+        self._replica = replica
+        self._storage = storage
         self._perform = perform
-        self._incarnation = incarnation
+        self._standing = standing
         self._number = 0
         self._asked: dict[int, Future[Outcome]] = {}  # requests to storage, by chunk number
 
@@ -65,15 +75,11 @@ class Inquiries:
             return self._report()
         if request.path.startswith(PROMOTE):
             return self._promote(request)
-        driver = self._driver
-        has_leader = driver.network.has_leader
-        seen_index = (
-            driver.seen_index if has_leader and not driver.core.awaits_commit else 0
-        )  # never higher than the index of `membership`
-        return answer(request, driver.membership, has_leader, seen_index)
+        has_leader, index = self._standing()  # first, so that the list is at least as new as its index
+        return answer(request, self._replica.membership, has_leader, index)
 
     def _hash_kv(self, request: Request, body: bytes) -> bytes:
-        cluster = self._driver.membership.cluster_id
+        cluster = self._replica.membership.cluster_id
         if request.method != "GET":
             return self._refused(HTTPStatus.METHOD_NOT_ALLOWED, "Method Not Allowed")
         if request.headers.get("x-etcd-cluster-id", f"{cluster:x}") != f"{cluster:x}":
@@ -105,7 +111,7 @@ class Inquiries:
         if isinstance(outcome, EtcdError):
             return self._refused(HTTPStatus.SERVICE_UNAVAILABLE, outcome.text)
         status = rpc.StatusResponse.FromString(outcome)
-        member_id = f"{self._driver.member_id:x}"
+        member_id = f"{self._replica.id:x}"
         return self._packed({"id": member_id, "version": release(), "db_bytes": status.dbSize})
 
     def _promote(self, request: Request) -> bytes:
@@ -125,7 +131,7 @@ class Inquiries:
                 errors.LEARNER_NOT_READY: HTTPStatus.PRECONDITION_FAILED,
             }
             return self._refused(statuses.get(outcome, HTTPStatus.INTERNAL_SERVER_ERROR), outcome.text)
-        return self._packed([member.as_json() for member in self._driver.membership.ordered()])
+        return self._packed([member.as_json() for member in self._replica.membership.ordered()])
 
     def _refusal_of(self, token: str) -> EtcdError | None:
         """The error for a caller that may not change the members; None if it may."""
@@ -151,11 +157,11 @@ class Inquiries:
 
         def started() -> None:
             begin(done)
-            self._driver.schedule()
+            self._replica.schedule()
 
         self._loop.call_soon_threadsafe(started)
         try:
-            return future.result(self._driver.times.request_s)
+            return future.result(self._replica.times.request_s)
         except TimeoutError:
             return errors.TIMEOUT
 
@@ -164,22 +170,22 @@ class Inquiries:
         future: Future[Outcome] = Future()
         future.add_done_callback(lambda finished: done(finished.result()))
         self._asked[self._number] = future
-        origin = Origin(self._driver.member_id, self._incarnation, CONSENSUS_WORKER)
-        self._driver.ask_storage(pack_chunk(origin, self._number, [command]))
+        origin = Origin(self._replica.id, self._replica.incarnation, CONSENSUS_WORKER)
+        self._storage.send(Kind.LOCAL, pack_chunk(origin, self._number, [command]))
 
     def take_results(self, body: bytes) -> None:
         """Handle a result of storage."""
         number, incarnation, _first, ((error_id, answered),) = unpack_results(body)
-        future = self._asked.pop(number, None) if incarnation == self._incarnation else None
+        future = self._asked.pop(number, None) if incarnation == self._replica.incarnation else None
         if future is not None:
             future.set_result(errors.by_id(error_id) if error_id else answered)
 
     def _refused(self, status: HTTPStatus, sentence: str) -> bytes:
-        return pack_response(status, f"{sentence}\n".encode(), TEXT, self._driver.membership.cluster_id)
+        return pack_response(status, f"{sentence}\n".encode(), TEXT, self._replica.membership.cluster_id)
 
     def _packed(self, content: object) -> bytes:
         body = json.dumps(content, separators=(",", ":")).encode()
-        return pack_response(HTTPStatus.OK, body, JSON, self._driver.membership.cluster_id)
+        return pack_response(HTTPStatus.OK, body, JSON, self._replica.membership.cluster_id)
 
 
 def _without_zeros(numbers: dict[str, int]) -> dict[str, int]:

@@ -5,14 +5,13 @@ Clients are served only after the member is published. Before that, other client
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Callable, Set
 from typing import Final
 
 from quorate.consensus.cluster.gate import Gate
-from quorate.consensus.loop.driver import Driver
+from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members.membership import pack_attributes, pack_cluster_version
 from quorate.consensus.raft.messages import NOBODY, EntryKind
-from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
 
@@ -25,37 +24,42 @@ RETRY_S_MAX: Final = 8.0  # for a member that lags behind its own proposal; etcd
 class Publisher:
     """Repeats the proposals until they are in the log."""
 
-    def __init__(self, driver: Driver, name: str, client_urls: list[str]) -> None:
-        self._driver = driver
-        self._gate = Gate(driver)
+    def __init__(
+        self, replica: Replica, gate: Gate, name: str, client_urls: list[str], on_published: Callable[[], None]
+    ) -> None:
+        self._replica = replica
+        self._gate = gate
+        self._on_published = on_published
         self._name = name
         self._client_urls = tuple(client_urls)
         self._announced = False
         self._next_try = 0.0
         self._retry_s = RETRY_S
         self._leader_id = NOBODY
-        driver.roles.is_published = self._is_in_log()
+        if self._is_in_log():
+            on_published()
 
     def propose_missing(self, now: float) -> None:
         """Propose missing attributes: once for each new leader, then at growing intervals."""
-        driver = self._driver
-        core = driver.core
-        membership = driver.membership
-        own = membership.members.get(driver.member_id)
+        replica = self._replica
+        core = replica.core
+        membership = replica.membership
+        own = replica.own
         if core.leader_id == NOBODY or own is None:
             return
         if not core.stable_index:
             return  # published with an empty log, it would count as a lost disk (`handshake.has_forgotten`)
         is_published = self._is_in_log()
         if is_published and not self._announced:
-            self._announced = driver.roles.is_published = True
+            self._announced = True
+            self._on_published()
             log.info(
                 "published local member to cluster through raft",
                 local_member_id=f"{own.id:x}",
                 cluster_id=f"{membership.cluster_id:x}",
             )
         version = ""
-        if core.role is RaftRole.LEADER:
+        if replica.is_leader:
             too_old = {0} if membership.level.number else set()  # such a member applies no further entries
             version = new_cluster_version(membership.cluster_version, self._gate.known_levels() - too_old)
         if is_published and not version:
@@ -68,13 +72,13 @@ class Publisher:
         self._next_try = now + self._retry_s
         if not is_published:
             core.propose(pack_attributes(own.id, self._name, self._client_urls), kind=EntryKind.ATTR)
-            driver.schedule()
+            replica.schedule()
         if version:
             core.propose(pack_cluster_version(version), kind=EntryKind.ATTR)
-            driver.schedule()
+            replica.schedule()
 
     def _is_in_log(self) -> bool:
-        own = self._driver.membership.members.get(self._driver.member_id)
+        own = self._replica.own
         return own is not None and (own.name, own.client_urls) == (self._name, self._client_urls)
 
 

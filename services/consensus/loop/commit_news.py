@@ -9,7 +9,7 @@ requested a read index. Raft does not depend on these messages: they may be lost
 from __future__ import annotations
 
 from quorate.consensus.loop.delays import Held, Later
-from quorate.consensus.loop.interfaces import Network
+from quorate.consensus.loop.replica import Network
 from quorate.consensus.raft.messages import Append, Commit, Message, ReadResp
 
 

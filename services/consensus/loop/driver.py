@@ -13,27 +13,25 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.space import Room
-from quorate.consensus.log.wal import ENTRY_BYTES, Wal
+from quorate.consensus.log.wal import ENTRY_BYTES
 from quorate.consensus.loop.commit_news import CommitNews
 from quorate.consensus.loop.direct_reads import DirectReads
-from quorate.consensus.loop.distrust import Distrust
 from quorate.consensus.loop.intake import Intake
-from quorate.consensus.loop.interfaces import Network, Parts, SnapshotCourier, Times
 from quorate.consensus.loop.proposals import Proposals
 from quorate.consensus.loop.read_quorum import ReadQuorum
 from quorate.consensus.loop.reads import Reads
+from quorate.consensus.loop.replica import Network, Replica, Times
 from quorate.consensus.loop.retention import Retention
 from quorate.consensus.loop.role_reports import RoleReports
-from quorate.consensus.loop.storage_stream import StorageStream
+from quorate.consensus.loop.snapshots import SnapshotSender
+from quorate.consensus.loop.storage_stream import Disk, StorageStream
 from quorate.consensus.members.known_members import KnownMembers
-from quorate.consensus.members.membership import Member, Membership, Meta
-from quorate.consensus.members.meta import MetaFiles
-from quorate.consensus.peers.frames import PeerMessage
+from quorate.consensus.members.membership import Membership
+from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage, PeerMessage
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal
 from quorate.consensus.raft.messages import Role as RaftRole
@@ -49,79 +47,94 @@ STORAGE_S_MAX: Final = 10.0  # a starting member waits for storage before it vot
 _BATCH: Final = int(EntryKind.BATCH)
 
 
-class Driver:
-    """Runs one member. Its neighbours are passed to `start`, because they need the driver themselves."""
+class Observer(Protocol):
+    """The member's tasks beside the log; `member.LocalMember` in production."""
 
-    parts: Parts
-    network: Network
-    courier: SnapshotCourier
-    intake: Intake
-    _news: CommitNews
-    _read_quorum: ReadQuorum
+    def on_local_message(self, channel: Channel, kind: int, body: bytes) -> None:
+        """Handle a message of a neighbour that does not concern the log."""
+
+    def on_peer_message(self, message: Call | CallReply | ConditionMessage) -> None:
+        """Handle a message of another member that is not Raft's."""
+
+    def on_tick(self, now: float) -> None:
+        """Called once a tick; `now` is in monotonic seconds."""
+
+    def on_new_leader(self) -> None:
+        """Called when a leader was elected."""
+
+    def on_membership_change(self) -> None:
+        """Called when a committed entry or a snapshot changed the membership."""
+
+
+class Driver:
+    """Runs one member from `start` on."""
 
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
         endpoint: Endpoint,
+        network: Network,
+        observer: Observer,
+        disk: Disk,
         core: RaftCore,
-        wal: Wal,
-        meta: Meta,
-        meta_files: MetaFiles,
-        seen_index: int,
+        members: KnownMembers,
         times: Times,
         catchup_entries: int,
+        known_level: int = levels.KNOWN,
     ) -> None:
-        """`meta.membership` is as of `seen_index`; the core hands out the committed entries after that."""
+        """`core` hands out the committed entries after the index of `members`."""
         self.core = core
-        self.wal = wal
-        self.members = KnownMembers(meta.membership)
-        self.member_id = meta.member_id
-        self.known_level = levels.KNOWN
+        self.wal = wal = disk.wal
+        self.members = members
+        self.member_id = disk.meta.member_id
+        self.network = network
         self.times = times
-        self.first_number = endpoint.incarnation << 32  # no answer to an earlier run matches a request of this one
-        self.proposals = Proposals(times.request_s, self.first_number, self._propose)
-        self.reads = Reads(times.request_s)
-        self.distrust = Distrust(meta.member_id, endpoint.incarnation)
+        self.replica = replica = Replica(
+            self.member_id, endpoint.incarnation, known_level, core, members, network, times, self.schedule
+        )
+        self.failure: asyncio.Future[None] = loop.create_future()
+        self.seen_index = members.current.index  # membership changes are applied up to here
+        self.wanted_index = 0  # the newest committed entry for which a client waits
+        self.is_overloaded = False  # storage has such a backlog that writes are refused
         self.slow_ticks = 0
         self.paused_s = 0.0  # time in which this process did not run, as far as late ticks show it
-        self.failure: asyncio.Future[None] = loop.create_future()
-        self.seen_index = seen_index
+
+        storage = endpoint.connect(Address(Part.STORAGE))
+        self.proposals = Proposals(times.request_s, replica.first_number, self._propose)
+        self.reads = Reads(times.request_s)
+        self.direct_reads = DirectReads(core, self.member_id, endpoint.incarnation, storage)
+        self.room = Room(wal)
+        self.roles = RoleReports(replica, endpoint, self._leader_changed)
+        self.stream = StorageStream(storage, core, members, lambda: self._retention.meta, self._skip_to, disk)
+        self.snapshots = SnapshotSender(loop, replica, self.stream, self.membership_at, disk.snapshots_path)
+        meta = replace(disk.meta, membership=members.current)
+        self._retention: Retention = Retention(
+            core, wal, meta, disk.meta_files, catchup_entries, self.snapshots.held_index
+        )
+        self._news = CommitNews(network, loop.call_later)
+        self._read_quorum = ReadQuorum(network, loop.call_later)
+        self.intake = Intake(replica, wal, self.room, self.stream, self._news, observer.on_peer_message)
+        self.distrust = self.intake.distrust
+
         self._loop = loop
         self._endpoint = endpoint
+        self._observer = observer
         self._hard_state = wal.hard_state
         self._peer_inbox: list[PeerMessage] = []
+        self._arriving = members.current  # of the last snapshot that the core received
         self._turn_due = False
         self._flush_due = False
-        self.room = Room(wal)
-        self.roles = RoleReports(core, self.members, meta.member_id, endpoint, self._leader_changed)
-        self._next_tick = 0.0
-        self._sure_at = 0.0
+        self._next_tick = loop.time() + times.tick_s
+        self._sure_at = system.clock.monotonic() + STORAGE_S_MAX
         self._next_question = 0.0  # when to ask the quorum again about a database that is ahead of the log
-        self.is_overloaded = False  # storage has such a backlog that writes are refused
-        self.wanted_index = 0  # the newest committed entry for which a client waits
-        retention = self._retention = Retention(
-            core, wal, meta, meta_files, catchup_entries, lambda: self.courier.held_index()
-        )
-        storage = endpoint.connect(Address(Part.STORAGE))
-        self.direct_reads = DirectReads(core, meta.member_id, endpoint.incarnation, storage)
-        self.stream = StorageStream(
-            storage, core, lambda: retention.meta, lambda: self.courier, self._skip_to, wal.directory
-        )
 
     # --- life ---
 
-    def start(self, parts: Parts, api_workers: int = 1, hasten: bool = True) -> None:
+    def start(self, api_workers: int = 1, hasten: bool = True) -> None:
         """Start to receive and to tick. With `hasten` a single voter elects itself at once.
 
         Connects to the neighbours first, because they may still be connected to an earlier run of this process.
         """
-        self.parts, self.network, self.courier = parts, parts.network, parts.courier
-        self._news = CommitNews(self.network, self._loop.call_later)
-        self._read_quorum = ReadQuorum(self.network, self._loop.call_later)
-        is_unsure = self.wal.last_index > 0 and self.core.conf_state.members() != {self.member_id}
-        self.intake = Intake(
-            self.core, self.wal, self.members, self.room, self.distrust, self.stream, parts, self._news, is_unsure
-        )
         endpoint = self._endpoint
         endpoint.when_opened(self._opened)
         endpoint.accept(lambda address: bytes if address.part is Part.API else None)
@@ -130,10 +143,8 @@ class Driver:
             endpoint.connect(Address(Part.API, number))
         self._check_level()
         self._meet_newcomers([entry for entry in self.wal.recovered if entry.index > self.seen_index])
-        self._sure_at = system.clock.monotonic() + STORAGE_S_MAX
-        self.core.stand_back(is_unsure)
+        self.core.stand_back(self.intake.is_unsure)
         self._loop.add_reader(endpoint.fileno(), self.turn)
-        self._next_tick = self._loop.time() + self.times.tick_s
         self._loop.call_at(self._next_tick, self._tick)
         if hasten and self.core.conf_state.voters == (self.member_id,) and not self.core.conf_state.is_joint:
             self.core.campaign()
@@ -145,10 +156,6 @@ class Driver:
         if not self.failure.done():
             self.failure.set_result(None)
 
-    def ask_storage(self, chunk: bytes) -> None:
-        """Send storage a chunk of requests of this process. The results go to `Parts.take_results`."""
-        self.stream.channel.send(Kind.LOCAL, chunk)
-
     def schedule(self) -> None:
         """Schedule a turn, because input arrived outside of the local sockets."""
         if not self._turn_due:
@@ -159,11 +166,6 @@ class Driver:
         """Queue messages of a peer for the next turn."""
         self._peer_inbox += arrived
         self.schedule()
-
-    @property
-    def incarnation(self) -> int:
-        """The incarnation of this process, as its neighbours know it."""
-        return self._endpoint.incarnation
 
     @property
     def has_empty_log(self) -> bool:
@@ -268,19 +270,13 @@ class Driver:
         match kind:
             case Kind.WANTED:
                 self.proposals.renew(body, system.clock.monotonic())
-            case Kind.CLUSTER_CALL:
-                self.parts.take_call(channel, body)
-            case Kind.STATS_READ:
-                self.parts.stats(partial(channel.send, Kind.STATS, body))
-            case Kind.RESULTS:
-                self.parts.take_results(body)
             case Kind.DIRECT:
                 self.direct_reads.acknowledge(body)
             case Kind.IMAGE_TAKEN:
                 index, term = IMAGE.unpack_from(body)
-                self.courier.image_taken(index, term, body[IMAGE.size :].decode())
+                self.snapshots.image_taken(index, term, body[IMAGE.size :].decode())
             case _:
-                raise AssertionError(f"message {kind} is not for consensus")
+                self._observer.on_local_message(channel, kind, body)
 
     def _fulfil(self, ready: Ready) -> None:
         network = self.network
@@ -322,7 +318,7 @@ class Driver:
         for ref, why in ready.refused_proposals:
             self.proposals.refused(ref, why)
         for number in ready.snapshot_peers:
-            self.courier.send(number)
+            self.snapshots.send(number)
         if ready.soft_state is not None and ready.soft_state.leader_id != NOBODY:
             self._propose_held()
             self.reads.ask(self.core.read_index)
@@ -334,7 +330,7 @@ class Driver:
         self.roles.send_to(channel)
         if channel is self.stream.channel:
             self.stream.met(hello)
-            self.intake.is_unsure = False
+            self.intake.trust_log()
             if self.distrust.finding:
                 self.stream.isolate()
         self.schedule()
@@ -357,7 +353,7 @@ class Driver:
         self._arriving = membership
         snapshot = message.snapshot
         if self.stream.lacks_image and not self.core.is_restoring and snapshot.index >= self.core.first_index - 1:
-            path = self.courier.install_path(snapshot.index)
+            path = self.stream.snapshot_path(snapshot.index)
             if path is not None and snapshot.index <= self.core.commit_index:
                 self.stream.install(snapshot.index, snapshot.term, path)
         self.schedule()
@@ -371,7 +367,7 @@ class Driver:
         self.members.begin_anew(membership)
         self.seen_index = snapshot.index
         self._changed()
-        path = self.courier.install_path(snapshot.index)
+        path = self.stream.snapshot_path(snapshot.index)
         assert path is not None, "a snapshot is durable before it is stepped"
         self.stream.install(snapshot.index, snapshot.term, path)
 
@@ -393,26 +389,24 @@ class Driver:
             return None  # a storage that ran on during a restart of this process can be there already
         return self.members.at(index)
 
+    def standing(self) -> tuple[bool, int]:
+        """Whether a leader is known, and the log index up to which `membership` is current; 0 if it may be outdated."""
+        has_leader = self.roles.has_leader
+        return has_leader, self.seen_index if has_leader and not self.core.awaits_commit else 0
+
     def _check_level(self) -> None:
         """Stop before the first entry that may use features unknown to this version."""
-        if self.membership.level.number > self.known_level:
+        if self.membership.level.number > self.replica.known_level:
             raise OperatorError(self.membership.level.demand)
 
     def _changed(self) -> None:
         self._check_level()
         self._reach_members()
-        self.parts.membership_changed()
-        if self.member_id in self.membership.removed:
-            self.parts.removed()
+        self._observer.on_membership_change()
 
     def _leader_changed(self, leader_id: int) -> None:
-        self.network.has_leader = leader_id != NOBODY
         if leader_id != NOBODY:
-            self._loop.call_soon(self.parts.leader_changed)
-
-    def member(self, number: int) -> Member | None:
-        """A member of the configuration in force, committed or not."""
-        return self.members.member(number)
+            self._loop.call_soon(self._observer.on_new_leader)
 
     def _meet_newcomers(self, entries: Sequence[Entry]) -> None:
         self.members.expect(entries)
@@ -444,8 +438,9 @@ class Driver:
 
     def _judge_candidacy(self, now: float) -> None:
         """Do not campaign before storage has confirmed the log, or without disk space for a leader's first entry."""
-        is_unsure = self.intake.is_unsure = self.intake.is_unsure and now < self._sure_at
-        self.core.stand_back(is_unsure or not self.room.takes_leader)
+        if now >= self._sure_at:
+            self.intake.trust_log()
+        self.core.stand_back(self.intake.is_unsure or not self.room.takes_leader)
 
     def _pass_time(self, now: float) -> None:
         self._read_quorum.tick()
@@ -468,10 +463,8 @@ class Driver:
         if stream.awaits_cluster_index and now >= self._next_question:
             self._next_question = now + QUESTION_S
             self.reads.when_known(stream.learn)
-        self.courier.tick(now)
-        self.parts.tick(now)
-
-    _arriving: Membership
+        self.snapshots.tick(now)
+        self._observer.on_tick(now)
 
 
 class LogFailed(Exception):

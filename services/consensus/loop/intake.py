@@ -5,6 +5,7 @@ A dropped message counts as lost on the way. Raft repeats whatever still matters
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from quorate.consensus.log import loss_mark
@@ -13,13 +14,13 @@ from quorate.consensus.log.wal import ENTRY_BYTES, Wal, batch_bytes
 from quorate.consensus.loop import acceptance
 from quorate.consensus.loop.commit_news import CommitNews
 from quorate.consensus.loop.distrust import Distrust
-from quorate.consensus.loop.interfaces import Parts
+from quorate.consensus.loop.replica import Replica
 from quorate.consensus.loop.storage_stream import StorageStream
-from quorate.consensus.members.known_members import KnownMembers
 from quorate.consensus.peers.frames import (
     Call,
     CallReply,
     Condition,
+    ConditionMessage,
     ConditionQuery,
     PeerMessage,
     SnapshotAck,
@@ -27,7 +28,6 @@ from quorate.consensus.peers.frames import (
     SnapshotEnd,
     SnapshotMeta,
 )
-from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import (
     Append,
     Forward,
@@ -47,8 +47,7 @@ log = logs.named("raft")
 
 # Tuples, because `isinstance` checks them much faster than unions.
 _PROMISED: Final = (Vote, PreVote, Append)  # messages answered with a vote or an acknowledgement
-_CALLS: Final = (Call, CallReply)
-_OF_CONDITIONS: Final = (ConditionQuery, Condition)
+_BESIDE_RAFT: Final = (Call, CallReply, ConditionQuery, Condition)
 _OF_IMAGES: Final = (SnapshotMeta, SnapshotChunk, SnapshotAck, SnapshotEnd)
 
 
@@ -57,27 +56,31 @@ class Intake:
 
     def __init__(
         self,
-        core: RaftCore,
+        replica: Replica,
         wal: Wal,
-        members: KnownMembers,
         room: Room,
-        distrust: Distrust,
         stream: StorageStream,
-        parts: Parts,
         news: CommitNews,
-        is_unsure: bool,
+        on_message: Callable[[Call | CallReply | ConditionMessage], None],
     ) -> None:
-        self.is_unsure = is_unsure  # the log may lack entries: do not vote or acknowledge yet
+        """`on_message` handles the messages that are not Raft's."""
+        # The log may lack entries that storage has applied: do not vote or acknowledge yet.
+        self.is_unsure = wal.last_index > 0 and replica.core.conf_state.members() != {replica.id}
+        self.distrust = Distrust(replica.id, replica.incarnation)
         self.received_appends = 0
         self.impossible_messages = 0
-        self._core = core
+        self._core = replica.core
         self._wal = wal
-        self._members = members
+        self._members = replica.members
+        self._network = replica.network
         self._room = room
-        self._distrust = distrust
         self._stream = stream
-        self._parts = parts
+        self._on_message = on_message
         self._news = news
+
+    def trust_log(self) -> None:
+        """Vote and acknowledge from now on."""
+        self.is_unsure = False
 
     def take(self, message: PeerMessage) -> None:
         """Process a message. Raises what `step` raises."""
@@ -91,13 +94,10 @@ class Intake:
             core = self._core
             if core.role is Role.LEADER and not self._room.takes(len(message.payload) + ENTRY_BYTES):
                 refusal = Refusal.TRANSFERRING  # the other member keeps the entry until there is a new leader
-                self._parts.network.send(ForwardRefused(core.id, message.from_id, 0, message.ref, refusal))
+                self._network.send(ForwardRefused(core.id, message.from_id, 0, message.ref, refusal))
                 return
-        elif isinstance(message, _CALLS):
-            self._parts.take_peer_call(message)
-            return
-        elif isinstance(message, _OF_CONDITIONS):
-            self._parts.take_condition(message)
+        elif isinstance(message, _BESIDE_RAFT):
+            self._on_message(message)
             return
         assert not isinstance(message, _OF_IMAGES), "images come by streams of their own"
         if self.step(message) and isinstance(message, Forward):
@@ -124,7 +124,7 @@ class Intake:
         return True
 
     def _distrust_leader(self, finding: str) -> None:
-        core, distrust = self._core, self._distrust
+        core, distrust = self._core, self.distrust
         is_first = not distrust.finding
         distrust.note(finding, core.leader_id)
         if is_first:

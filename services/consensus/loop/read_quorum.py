@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from quorate.consensus.loop.delays import Held, Later
-from quorate.consensus.loop.interfaces import Network
+from quorate.consensus.loop.replica import Network
 from quorate.consensus.raft.messages import Heartbeat
 from quorate.consensus.raft.progress import Progress
 

@@ -1,7 +1,7 @@
 """Limits the log: in memory for followers and storage, on disk for members that are far behind.
 
 Segments stay on disk while storage could request them again, while a connected follower still needs them, and after an
-image until its receiver has caught up (`snapshots`, `pins`). The log kept for members is limited in bytes. On a full
+image until its receiver has caught up (`snapshots.py`). The log kept for members is limited in bytes. On a full
 disk none is kept for them, and they get another image. Before segments are dropped, the membership as of a later index
 is made durable, because it can no longer be read from the log.
 """

@@ -6,9 +6,8 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 
-from quorate.consensus.members.known_members import KnownMembers
+from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members.membership import Membership
-from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import NOBODY
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
@@ -21,25 +20,27 @@ log = logs.named("raft")
 class RoleReports:
     """The last reported role. `leader_changed` is called with the id of each new leader, or NOBODY if there is none."""
 
-    def __init__(
-        self,
-        core: RaftCore,
-        members: KnownMembers,
-        member_id: int,
-        endpoint: Endpoint,
-        leader_changed: Callable[[int], None],
-    ) -> None:
+    def __init__(self, replica: Replica, endpoint: Endpoint, leader_changed: Callable[[int], None]) -> None:
         self.leader_changes = 0
-        self.is_published = False  # True once the publisher has found this member's attributes in the log
+        self.is_published = False
         self.changed = asyncio.Event()
-        self._core = core
-        self._members = members
-        self._member_id = member_id
+        self._core = replica.core
+        self._members = replica.members
+        self._member_id = replica.id
         self._endpoint = endpoint
         self._leader_changed = leader_changed
         self._reported_membership: Membership | None = None
-        self._logged_membership = members.current
+        self._logged_membership = replica.membership
         self._role = self._role_now()
+
+    @property
+    def has_leader(self) -> bool:
+        """True if the last reported role names a leader."""
+        return self._role.leader_id != NOBODY
+
+    def on_published(self) -> None:
+        """This member's attributes are in the log."""
+        self.is_published = True
 
     def send_to(self, neighbour: Channel) -> None:
         """Send the last reported role to a neighbour that has just connected."""

@@ -9,13 +9,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.consensus.log import loss_mark
+from quorate.consensus.log.wal import Wal
 from quorate.consensus.loop import histories
 from quorate.consensus.loop.histories import Applied, Verdict
-from quorate.consensus.loop.interfaces import SnapshotCourier
+from quorate.consensus.members.known_members import KnownMembers
 from quorate.consensus.members.membership import Meta
+from quorate.consensus.members.meta import MetaFiles
+from quorate.consensus.peers.snapshot_transfer import delete_received, received_path
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import Entry, EntryKind, Role
 from quorate.node.process.lifecycle import OperatorError
@@ -28,27 +31,35 @@ from quorate.wire.sockets import Channel
 _KIND_OF: Final = {int(kind): int(messages.EntryKind[kind.name]) for kind in EntryKind}  # by kind in the log
 
 
+class Disk(NamedTuple):
+    """The files of a member, as this process found them."""
+
+    wal: Wal
+    meta: Meta
+    meta_files: MetaFiles
+    snapshots_path: Path
+    is_new: bool  # this process created the log
+    is_recovering: bool  # the log replaces a damaged one
+
+
 class StorageStream:
-    """The state of this member's storage. `meta`, `courier` and `skip_to` are called when needed."""
+    """The state of this member's storage."""
 
     def __init__(
         self,
         channel: Channel,
         core: RaftCore,
+        members: KnownMembers,
         meta: Callable[[], Meta],
-        courier: Callable[[], SnapshotCourier],
         skip_to: Callable[[int], None],
-        directory: Path,
+        disk: Disk,
     ) -> None:
-        """`skip_to` applies the membership changes up to an index that storage has already applied.
-
-        `directory` contains the log.
-        """
+        """`skip_to` applies the membership changes up to an index that storage has already applied."""
         self.channel = channel
         self.meetings = 0  # number of connections with storage so far
         self.is_open = False  # storage receives entries
         self.lacks_image = False  # the log does not reach back to storage's position
-        self.is_anew = False  # storage replaced a damaged database by an empty one; its recovery clears this flag
+        self.is_anew = False  # storage replaced a damaged database by an empty one; until `on_rebuilt`
         self.is_installing = False  # storage received an image and has not connected with it yet
         self.start_index: int | None = None  # position of storage, until the log is committed that far
         self.handed_index = 0  # newest entry sent to storage
@@ -57,16 +68,16 @@ class StorageStream:
         self.pid = 0  # of storage; 0 if it is of a version that does not report it
         self.durable_index = 0  # storage never needs entries up to here again
         self.cluster_index: int | None = None  # confirmed by a quorum after storage connected; None until then
-        self.is_new_log = False  # the log began empty beside an older database: a member that joins or recovers
-        self.is_founded = False  # this process founded the cluster, so no other member can replace an older database
-        self.version_at: Callable[[int], str] = lambda _index: ""  # the cluster version after a log index
+        is_voter = core.conf_state.is_voter(core.id)
+        self._is_new_log = disk.is_recovering or (disk.is_new and not is_voter)  # it began empty beside a database
+        self._is_founded = disk.is_new and is_voter  # by this process, so no other member can replace a database
         self._lineage: Lineage | None = None  # of the database; None if storage is of a version that reports none
         self._is_own = False  # the lineage was compared with the log, and fits
         self._applied = Applied(0, 0)  # last entry of the database, as storage reported it when it connected
-        self._directory = directory
+        self._disk = disk
         self._core = core
         self._meta = meta
-        self._courier = courier
+        self._members = members
         self._skip_to = skip_to
 
     @property
@@ -136,9 +147,9 @@ class StorageStream:
         core.replay_from(start)
         self.handed_index = self.applied_index = start
         self.is_open = True
-        self._courier().installed(start)
+        delete_received(self._disk.snapshots_path, start)
         meta = self._meta()
-        version = b"" if self._lineage is None else self.version_at(start).encode()
+        version = b"" if self._lineage is None else self._members.version_at(start).encode()
         self.channel.send(
             Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, start + 1, core.commit_index), version
         )
@@ -160,7 +171,7 @@ class StorageStream:
     def _continues_log(self) -> bool:
         """True if storage can continue at its position. False if that is unknown yet, or if it must start again."""
         core, applied = self._core, self._applied
-        match histories.judge(core, applied, self.is_new_log, self.cluster_index):
+        match histories.judge(core, applied, self._is_new_log, self.cluster_index):
             case Verdict.SAME:
                 if found := self._contradiction():
                     self._disown(found)
@@ -171,10 +182,10 @@ class StorageStream:
                 self._disown(f"its last entry, {applied.index} of term {applied.term}, is not in the log")
                 return False
             case Verdict.LOST:
-                if self.is_founded or core.conf_state.members() <= {core.id}:
+                if self._is_founded or core.conf_state.members() <= {core.id}:
                     raise self._replaced_log(applied.index)
                 loss = f"storage has applied entry {applied.index} of term {applied.term}, and the log ends at "
-                raise loss_mark.leave_mark(self._directory, f"{loss}{core.last_index}")
+                raise loss_mark.leave_mark(self._disk.wal.directory, f"{loss}{core.last_index}")
 
     def _contradiction(self) -> str:
         if self._is_own or self._lineage is None:
@@ -207,6 +218,15 @@ class StorageStream:
         meta = self._meta()
         self.channel.send(Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, self.durable_index + 1, 0))
 
+    def on_rebuilt(self) -> None:
+        """Storage has all data again after it replaced its database."""
+        self.is_anew = False
+
+    def snapshot_path(self, index: int) -> str | None:
+        """The durable file of the received snapshot at `index`; None if it does not exist."""
+        path = received_path(self._disk.snapshots_path, index)
+        return str(path) if path.exists() else None
+
     def install(self, index: int, term: int, path: str) -> None:
         """Give storage the file of a snapshot. Storage reports it when it connects again.
 
@@ -232,7 +252,7 @@ class StorageStream:
         Install the local snapshot. If that does not help, request an image from another member.
         """
         meta = self._meta()
-        path = self._courier().install_path(meta.snapshot_index)
+        path = self.snapshot_path(meta.snapshot_index)
         if path is None or start >= meta.snapshot_index:
             self.lacks_image = True
             self.start_index = start

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -36,9 +36,12 @@ class KnownMembers:
         self._newcomers: dict[int, Member] = {}  # members added by uncommitted entries
         self._versions = [(0, membership.cluster_version)]  # each cluster version after the log index that set it
 
-    def recall_versions(self, stored: Membership, entries: Iterable[Entry]) -> None:
-        """Learn the earlier cluster versions from the stored membership and the entries of the log after it."""
-        self._versions = _replayed(stored, entries, self.current.index)._versions
+    @classmethod
+    def recovered(cls, stored: Membership, entries: Sequence[Entry], index: int) -> KnownMembers:
+        """The members as of `index`, and the cluster versions so far, from the stored ones and the log after them."""
+        known = cls(known_membership(stored, entries, index))
+        known._versions = _replayed(stored, entries, index)._versions
+        return known
 
     def version_at(self, index: int) -> str:
         """The cluster version after the entry at `index`. Before the stored membership, the version of that."""

@@ -1,4 +1,4 @@
-"""Connections with the other members: who is connected, the stream for each message, and the peer port.
+"""Connections with the other members: who is connected, and the stream for each message.
 
 A member opens two streams to every other one and sends on them. The *urgent* stream is for heartbeats, votes and
 acknowledgements, the *bulk* stream for entries and proposals. A mebibyte of entries therefore never delays a heartbeat.
@@ -8,7 +8,8 @@ cases. While a cluster changes to TLS member by member, members without certific
 them. And a member that was away does not know members added meanwhile: they connect to it, and it learns of them on
 these streams.
 
-Snapshots use connections of their own (`snapshots`). Messages that cannot be sent are dropped; Raft repeats them.
+Snapshots use connections of their own (`snapshot_transfer`). Messages that cannot be sent are dropped; Raft repeats
+them.
 """
 
 from __future__ import annotations
@@ -17,44 +18,33 @@ import asyncio
 import contextlib
 import socket
 import ssl
-import threading
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from dataclasses import dataclass, field
 from functools import partial
 from http import HTTPStatus
-from typing import Final
+from typing import Final, Protocol
 
-from quorate.consensus.members.membership import Membership
-from quorate.consensus.peers.client_calls import PREFACE
+from quorate.consensus.members.membership import Member, Membership
+from quorate.consensus.peers import snapshot_transfer
 from quorate.consensus.peers.connections import (
     Contexts,
     Judge,
     Refused,
     Stream,
     dial,
-    read_body,
-    read_head,
-    shake_hands,
     tune,
 )
 from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
 from quorate.consensus.peers.handshake import (
     BULK,
-    REPLACE_PATH,
-    SNAPSHOT,
     URGENT,
     BadRequest,
     Hello,
-    Request,
-    answer,
-    judge_hello,
-    pack_response,
-    parse_hello,
-    parse_request,
 )
+from quorate.consensus.peers.snapshot_transfer import Snapshot
 from quorate.consensus.raft.messages import Append, Forward
 from quorate.node import logs
-from quorate.node.tls.failures import Refusals, explain
+from quorate.node.tls.failures import explain
 from quorate.node.tls.policy import PeerRefused
 from quorate.wire import system
 
@@ -65,17 +55,22 @@ BULK_BUFFER_BYTES_MAX: Final = 64 * 1024 * 1024  # far above Raft's window; for 
 RETRY_S: Final = 0.1
 RETRY_S_MAX: Final = 1.0
 COMPLAINTS_MAX: Final = 16  # more than there are different errors
-HANDSHAKES_MAX: Final = 16  # concurrent incoming handshakes, including snapshots being received
-HANDSHAKE_TIMEOUT_S: Final = 5.0
 
 _BULKY = (Append, Forward, Call, CallReply)
 
-# Answers a member that lost its log (`recovery.replacement`). Called in a handshake thread; the callable runs code in
-# the loop.
-ReplaceAnswer = Callable[[Request, Callable[..., object]], bytes]
 
-# Receives a snapshot on a verified connection. Called in a handshake thread, which it may block.
-SnapshotReceiver = Callable[[socket.socket, Hello], None]
+class Receiver(Protocol):
+    """The member behind the connections; the driver in production."""
+
+    @property
+    def has_empty_log(self) -> bool:
+        """True if this member founds the cluster and has no log entry yet."""
+
+    def enqueue(self, arrived: list[PeerMessage]) -> None:
+        """Messages of a peer have arrived."""
+
+    def forgot(self, witness: int) -> None:
+        """The log is empty, and member `witness` knows that this member was started before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,49 +132,31 @@ class Peers:
         loop: asyncio.AbstractEventLoop,
         settings: PeerSettings,
         membership: Membership,
-        on_messages: Callable[[list[PeerMessage]], None],
+        started: Set[int],
+        receiver: Callable[[], Receiver],
         on_removed: Callable[[], None],
-        receive_snapshot: SnapshotReceiver,
     ) -> None:
+        """The log knows the members in `started` as started. `receiver` is not called before the first `update`."""
         self.peers: dict[int, Peer] = {}
-        self.has_leader = False
-        self.started: frozenset[int] = frozenset()  # according to the log when this process began
-        self.has_empty_log: Callable[[], bool] = lambda: False  # founds the cluster and has no entry
-        self.on_forgotten: Callable[[int], None] = lambda _number: None  # a member knows this one's old log
-        self.on_client: Callable[[socket.socket], None] = lambda connection: connection.close()  # HTTP/2 has begun
-        self.on_replace: ReplaceAnswer = lambda _request, _call_in_loop: b""
-        self.answer: Callable[[Request, bytes], bytes] = lambda request, _: answer(
-            request, self._membership, self.has_leader, seen_index=0
-        )  # answers all requests that open no stream; called in a thread
-        self._answering = threading.BoundedSemaphore(HANDSHAKES_MAX)
+        self.membership = membership
         self._loop = loop
         self._settings = settings
-        self._membership = membership
-        self._on_messages = on_messages
+        self._started = started
+        self._receiver = receiver
         self._on_removed = on_removed
-        self._receive_snapshot = receive_snapshot
         self._incoming: dict[tuple[int, str], Stream] = {}
         self._levels: dict[int, int] = {}  # by member: as its newest stream said
-        self._listeners: list[socket.socket] = []
         self._dirty: set[Stream] = set()
-        self._refusals = Refusals(log, "rejected connection on peer endpoint")
         self._closed = False
 
     # --- the driver's side ---
-
-    def start(self, listeners: list[tuple[socket.socket, bool]]) -> None:
-        """Listen on the peer port, with TLS where requested, and connect to the members."""
-        for listener, is_encrypted in listeners:
-            self._listeners.append(listener)
-            self._loop.add_reader(listener, self._accept, listener, is_encrypted)
-        self.update(self._membership)
 
     def update(self, membership: Membership) -> None:
         """Connect to new members and disconnect from removed ones.
 
         A changed address applies to the next connection, because the member still has to restart there.
         """
-        self._membership = membership
+        self.membership = membership
         for number in list(self.peers):
             member = membership.members.get(number)
             if member is None or not member.peer_urls:
@@ -202,7 +179,7 @@ class Peers:
         outgoing = peer.links[kind].outgoing if peer is not None else None
         if outgoing is None:
             outgoing = self._incoming.get((message.to_id, kind))
-        if outgoing is None or not outgoing.send(encode(self._membership.cluster_id, message)):
+        if outgoing is None or not outgoing.send(encode(self.membership.cluster_id, message)):
             if peer is not None:
                 peer.sent_failures += 1
             return
@@ -217,9 +194,20 @@ class Peers:
             for outgoing in dirty:
                 outgoing.flush()
 
-    def _knows_as_started(self, number: int) -> bool:
-        member = self._membership.members.get(number)
-        return number in self.started or (member is not None and bool(member.client_urls))
+    def send_snapshot(self, member: Member, snapshot: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:
+        """Send a snapshot in a thread, then call `on_end` in the loop."""
+
+        def transfer() -> None:
+            ok = snapshot_transfer.send(self._settings.dial, self._settings.member_id, member, snapshot, term)
+            with contextlib.suppress(RuntimeError):  # the loop has stopped meanwhile
+                self._loop.call_soon_threadsafe(on_end, ok)
+
+        system.threads.Thread(target=transfer, name="snapshot-send", daemon=True).start()
+
+    def knows_as_started(self, number: int) -> bool:
+        """True if the member has published itself at some time."""
+        member = self.membership.members.get(number)
+        return number in self._started or (member is not None and bool(member.client_urls))
 
     def active_since(self, number: int) -> float | None:
         """The time (monotonic seconds) since which the member is connected; None if it is not."""
@@ -245,9 +233,6 @@ class Peers:
     def close(self) -> None:
         """Close all connections."""
         self._closed = True
-        for listener in self._listeners:
-            self._loop.remove_reader(listener)
-            listener.close()
         for peer in self.peers.values():
             self._forget(peer)
         self.peers.clear()
@@ -262,8 +247,8 @@ class Peers:
         link.dialling = True
         link.timer = None
         settings = self._settings
-        ids = self._membership.cluster_id, settings.member_id, peer.id
-        hello = Hello(link.kind, *ids, self.has_empty_log(), self._knows_as_started(peer.id))
+        ids = self.membership.cluster_id, settings.member_id, peer.id
+        hello = Hello(link.kind, *ids, self._receiver().has_empty_log, self.knows_as_started(peer.id))
         url = peer.urls[peer.next_url % len(peer.urls)]
         arguments = (peer, link, url, hello)
         system.threads.Thread(target=self._dial_in_thread, args=arguments, name="dial", daemon=True).start()
@@ -290,8 +275,8 @@ class Peers:
             return
         if isinstance(outcome, Refused) and outcome.status is HTTPStatus.GONE:
             self._on_removed()
-        if isinstance(outcome, Refused) and outcome.status is HTTPStatus.CONFLICT and self.has_empty_log():
-            self.on_forgotten(peer.id)
+        if isinstance(outcome, Refused) and outcome.status is HTTPStatus.CONFLICT and self._receiver().has_empty_log:
+            self._receiver().forgot(peer.id)
         self._complain(peer, url, explain(outcome))
         peer.next_url += 1
         self._retry(peer, link)
@@ -313,9 +298,11 @@ class Peers:
     def _connected(self, peer: Peer, link: Link, connection: socket.socket) -> None:
         tune(connection, self._settings.silence_ms)
         link.retry_s = RETRY_S
-        decoder = Decoder(self._membership.cluster_id, peer.id, self._settings.member_id)
+        decoder = Decoder(self.membership.cluster_id, peer.id, self._settings.member_id)
         on_close = partial(self._lost, peer, link)
-        link.outgoing = Stream(self._loop, connection, decoder, link.buffer_bytes_max, self._on_messages, on_close)
+        link.outgoing = Stream(
+            self._loop, connection, decoder, link.buffer_bytes_max, self._receiver().enqueue, on_close
+        )
         if all(each.outgoing for each in peer.links.values()):
             peer.complaints.clear()
         self._look_active(peer)
@@ -367,75 +354,10 @@ class Peers:
                 link.outgoing.flush()
                 link.outgoing.close()
 
-    # --- answering ---
+    # --- accepted streams ---
 
-    def _accept(self, listener: socket.socket, is_encrypted: bool) -> None:
-        while True:
-            try:
-                connection, address = listener.accept()
-            except (BlockingIOError, InterruptedError):
-                return
-            except OSError as error:  # for example too many open files; the peer will retry
-                log.warn("failed to accept a peer", error=str(error))
-                return
-            if not self._answering.acquire(blocking=False):
-                connection.close()  # the peer will retry
-                continue
-            where = f"[{address[0]}]:{address[1]}" if len(address) > 2 else ":".join(map(str, address))
-            system.threads.Thread(
-                target=self._greet, args=(connection, where, is_encrypted), name="answer", daemon=True
-            ).start()
-
-    def _greet(self, connection: socket.socket, address: str, is_encrypted: bool) -> None:
-        """Read and answer a request in a thread. An accepted stream is passed to the loop."""
-        try:
-            connection.settimeout(HANDSHAKE_TIMEOUT_S)
-            if is_encrypted:
-                assert self._settings.server_context is not None
-                encrypted = shake_hands(connection, self._settings.server_context)
-                connection = encrypted
-                self._settings.judge(encrypted, address.rpartition(":")[0].strip("[]"))
-            deadline = system.clock.monotonic() + HANDSHAKE_TIMEOUT_S
-            head = read_head(connection, deadline)
-            if head == PREFACE:
-                self.on_client(connection)
-                return
-            request = parse_request(head)
-            hello = parse_hello(request)
-            membership = self._membership
-            if hello is None:
-                if request.path == REPLACE_PATH:
-                    connection.settimeout(None)
-                    connection.sendall(self.on_replace(request, self._loop.call_soon_threadsafe))
-                else:
-                    body = read_body(connection, request.headers.get("content-length", ""), deadline)
-                    connection.sendall(self.answer(request, body))
-                connection.close()
-                return
-            has_empty_log, knows_sender = self.has_empty_log(), self._knows_as_started(hello.from_id)
-            status, reason = judge_hello(hello, membership, self._settings.member_id, has_empty_log, knows_sender)
-            if status is HTTPStatus.CONFLICT and has_empty_log:
-                self._loop.call_soon_threadsafe(self.on_forgotten, hello.from_id)
-            text = f"{reason}\n".encode() if reason else b""
-            connection.sendall(pack_response(status, text, "text/plain; charset=utf-8", membership.cluster_id))
-            if status is not HTTPStatus.SWITCHING_PROTOCOLS:
-                self._refusals.tell(address, f"member {hello.from_id:x}: {reason}")
-                connection.close()
-                return
-            tune(connection, self._settings.silence_ms)
-            if hello.kind == SNAPSHOT:
-                self._receive_snapshot(connection, hello)
-            else:
-                self._loop.call_soon_threadsafe(self._welcome, connection, hello)
-        except RuntimeError:  # the loop has stopped meanwhile
-            connection.close()
-        except (OSError, BadRequest, PeerRefused) as error:
-            connection.close()
-            self._refusals.tell(address, explain(error))
-        finally:
-            self._answering.release()
-
-    def _welcome(self, connection: socket.socket, hello: Hello) -> None:
+    def add_incoming(self, connection: socket.socket, hello: Hello) -> None:
+        """Use a stream that another member opened."""
         if self._closed:
             connection.close()
             return
@@ -446,7 +368,7 @@ class Peers:
         decoder = Decoder(hello.cluster_id, hello.from_id, hello.to_id)
         bytes_max = BULK_BUFFER_BYTES_MAX if hello.kind == BULK else URGENT_BUFFER_BYTES_MAX
         on_close = partial(self._ended, key)
-        self._incoming[key] = Stream(self._loop, connection, decoder, bytes_max, self._on_messages, on_close)
+        self._incoming[key] = Stream(self._loop, connection, decoder, bytes_max, self._receiver().enqueue, on_close)
         if (peer := self.peers.get(hello.from_id)) is not None:
             self._look_active(peer)
 

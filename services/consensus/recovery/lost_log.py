@@ -26,7 +26,8 @@ from quorate.consensus.log import loss_mark
 from quorate.consensus.log.segments import segment_paths, write_durably
 from quorate.consensus.log.wal import Wal
 from quorate.consensus.log.wal_format import DamagedLog, SegmentHeader
-from quorate.consensus.loop.driver import Driver
+from quorate.consensus.loop.replica import Replica
+from quorate.consensus.loop.storage_stream import StorageStream
 from quorate.consensus.members.membership import Member, Membership, Meta, pack_meta, unpack_meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import NOBODY, ConfState
@@ -179,11 +180,12 @@ class Rejoining:
     the current commit index, because storage reports its position only from time to time.
     """
 
-    def __init__(self, driver: Driver, calls: Calls) -> None:
+    def __init__(self, replica: Replica, stream: StorageStream, calls: Calls, directory: Path) -> None:
         self.recoveries = 0  # since the start of this process
-        self._driver = driver
+        self._replica = replica
+        self._stream = stream
         self._calls = calls
-        self._mark = driver.wal.directory / MARK
+        self._mark = directory / MARK
         self._next_try = 0.0
         self._goal = 0  # an earlier commit index that storage must reach; 0 if not set
         self.is_recovering = self._mark.exists()
@@ -191,13 +193,13 @@ class Rejoining:
 
     def advance(self, now: float) -> None:
         """Check the progress once a tick."""
-        driver = self._driver
-        if not self.is_recovering or driver.core.leader_id == NOBODY:
+        replica = self._replica
+        if not self.is_recovering or replica.core.leader_id == NOBODY:
             return
-        own = driver.membership.members.get(driver.member_id)
+        own = replica.own
         if own is None or not self._has_caught_up():
             return
-        committed = driver.core.conf_state_at(driver.core.commit_index)  # a new leader may not know of later changes
+        committed = replica.core.conf_state_at(replica.core.commit_index)  # a new leader may not know of later changes
         if own.id in (committed.voters if self._wants_vote else committed.members()) and not committed.is_joint:
             self._end(own)
         elif own.is_learner and now >= self._next_try:
@@ -207,9 +209,9 @@ class Rejoining:
 
     def _has_caught_up(self) -> bool:
         goal = self._goal
-        if goal and not self._driver.stream.has(goal):
+        if goal and not self._stream.has(goal):
             return False
-        self._goal = self._driver.core.commit_index
+        self._goal = self._replica.core.commit_index
         return goal > 0
 
     def _end(self, own: Member) -> None:

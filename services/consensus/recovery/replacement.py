@@ -7,6 +7,7 @@ for a new id is explained at `raft.confchange.replacement`.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import threading
 from collections.abc import Callable, Sequence
@@ -18,12 +19,11 @@ from typing import Any, Final
 from google.protobuf.message import Message
 
 from quorate.consensus.cluster.calls import Calls
-from quorate.consensus.loop.driver import Driver
+from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members.membership import Member, Membership, member_id, pack_newcomer
 from quorate.consensus.peers.connections import Contexts, to_peer
 from quorate.consensus.peers.handshake import REPLACE_PATH, BadRequest, Request, pack_response
 from quorate.consensus.raft.confchange import replacement
-from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import system
@@ -124,51 +124,52 @@ def _unpack(fields: Any) -> Grant:
 class Replacing:
     """The leader's side. Called from handshake threads; the decision is made in the loop."""
 
-    def __init__(self, driver: Driver, calls: Calls) -> None:
-        self._driver = driver
+    def __init__(self, loop: asyncio.AbstractEventLoop, replica: Replica, calls: Calls) -> None:
+        self._loop = loop
+        self._replica = replica
         self._calls = calls
         self._loop_thread = threading.get_ident()
         self._votes: dict[int, bool] = {}  # by new id: whether the old id had a vote
 
-    def answer(self, request: Request, call_in_loop: Callable[..., object]) -> bytes:
+    def answer(self, request: Request) -> bytes:
         """The response to a claim; blocks."""
         assert threading.get_ident() != self._loop_thread
         done: Future[tuple[HTTPStatus, bytes]] = Future()
         if request.method != "POST":
             done.set_result((HTTPStatus.METHOD_NOT_ALLOWED, b"Method Not Allowed\n"))
         else:
-            call_in_loop(self._decide, parse_claim(request), done)
+            self._loop.call_soon_threadsafe(self._decide, parse_claim(request), done)
         try:
             status, body = done.result(ANSWER_TIMEOUT_S)
         except TimeoutError:
             status, body = HTTPStatus.GATEWAY_TIMEOUT, b"no majority agreed in time\n"
         kind = "application/json" if status is HTTPStatus.OK else "text/plain; charset=utf-8"
-        return pack_response(status, body, kind, self._driver.membership.cluster_id)
+        return pack_response(status, body, kind, self._replica.membership.cluster_id)
 
     def _decide(self, claim: Claim, done: Future[tuple[HTTPStatus, bytes]]) -> None:
-        driver = self._driver
-        membership = driver.membership
+        replica = self._replica
+        membership = replica.membership
         lost = self._find(claim)
         if claim.cluster_id not in (0, membership.cluster_id):
             done.set_result((HTTPStatus.PRECONDITION_FAILED, b"another cluster\n"))
-        elif driver.core.role is not RaftRole.LEADER:
+        elif not replica.is_leader:
             done.set_result(self._elsewhere())
         elif lost is None:
             done.set_result((HTTPStatus.NOT_FOUND, b"no such member\n"))
-        elif lost.id == driver.member_id or driver.network.active_since(lost.id) is not None:
+        elif lost.id == replica.id or replica.network.active_since(lost.id) is not None:
             done.set_result((HTTPStatus.CONFLICT, b"the member is connected\n"))
         else:
             self._replace(lost, claim, done)
 
     def _elsewhere(self) -> tuple[HTTPStatus, bytes]:
         """The answer of a member that does not lead: the address of the leader."""
-        leader = self._driver.membership.members.get(self._driver.core.leader_id)
-        if leader is None or leader.id == self._driver.member_id:
+        leader = self._replica.membership.members.get(self._replica.core.leader_id)
+        if leader is None or leader.id == self._replica.id:
             return HTTPStatus.SERVICE_UNAVAILABLE, b"no leader\n"
         return HTTPStatus.MISDIRECTED_REQUEST, json.dumps({"leader": list(leader.peer_urls)}).encode()
 
     def _find(self, claim: Claim) -> Member | None:
-        members = self._driver.membership.members
+        members = self._replica.membership.members
         if claim.lost_id in members:
             return members[claim.lost_id]
         urls = set(claim.peer_urls)
@@ -176,8 +177,8 @@ class Replacing:
         return max(same, key=lambda member: member.id) if same else None
 
     def _replace(self, lost: Member, claim: Claim, done: Future[tuple[HTTPStatus, bytes]]) -> None:
-        driver = self._driver
-        membership = driver.membership
+        replica = self._replica
+        membership = replica.membership
         second = int(system.clock.time())
         while (fresh := member_id(lost.peer_urls, "", second)) in membership.members or fresh in membership.removed:
             second += 1
@@ -191,7 +192,7 @@ class Replacing:
             if isinstance(outcome, EtcdError):
                 done.set_result((HTTPStatus.SERVICE_UNAVAILABLE, f"{outcome.text}\n".encode()))
                 return
-            members = [member.as_json() for member in driver.membership.ordered()]
+            members = [member.as_json() for member in replica.membership.ordered()]
             fields = {
                 "cluster": membership.cluster_id,
                 "id": fresh,

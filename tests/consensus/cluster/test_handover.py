@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from quorate.consensus.cluster import handover
 from quorate.consensus.cluster.fitness import Complaint, Facts, Fitness
 from quorate.consensus.cluster.handover import Resignation, successor
+from quorate.consensus.loop.replica import Replica, Times
 from quorate.consensus.peers.frames import Condition, ConditionQuery
 from quorate.consensus.raft.messages import NOBODY, ConfState, Role
 
@@ -30,14 +31,11 @@ class Leader:
             progress=lambda: {number: SimpleNamespace(match_index=match) for number, match in matches.items()},
             transfer_leader=self.transfers.append,
         )
-        self.driver: Any = SimpleNamespace(
-            member_id=1,
-            core=self.core,
-            network=SimpleNamespace(active_since=connected.get, send=self.sent.append),
-            stream=SimpleNamespace(applied_index=10),
-            times=SimpleNamespace(election_s=1.0),
-            schedule=lambda: None,
-        )
+        network: Any = SimpleNamespace(active_since=connected.get, send=self.sent.append)
+        self.replica = Replica(1, 1, 0, self.core, None, network, Times(0.1, 1.0), lambda: None)
+
+    def resignation(self, fitness: Fitness) -> Resignation:
+        return Resignation(self.replica, SimpleNamespace(applied_index=10), fitness)
 
 
 @pytest.mark.parametrize(
@@ -52,20 +50,19 @@ class Leader:
     ],
 )
 def test_the_successor(matches: dict[int, int], connected: dict[int, float], tried: set[int], chosen: int) -> None:
-    assert successor(Leader(matches, connected).driver, frozenset(tried)) == chosen
+    assert successor(Leader(matches, connected).replica, frozenset(tried)) == chosen
 
 
-def test_the_pause_between_attempts_grows_until_the_member_is_fit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_pause_between_attempts_grows_until_the_member_is_fit() -> None:
     leader = Leader({2: 9, 3: 9}, {2: 1.0, 3: 2.0})
     facts = SICK
-    monkeypatch.setattr(handover, "facts_of", lambda _driver, _now: facts)
-    resignation = Resignation(leader.driver, Fitness(10, 1.0))
+    resignation = leader.resignation(Fitness(10, 1.0))
 
     def tick(now: float) -> None:
-        resignation.tick(now)
+        resignation.tick(replace(facts, now=now))
         for number in (2, 3):
             resignation.receive(Condition(number, 1, 3, 10, True), now)
-        resignation.tick(now)
+        resignation.tick(replace(facts, now=now))
 
     times = []
     for now in range(16):
@@ -81,11 +78,10 @@ def test_the_pause_between_attempts_grows_until_the_member_is_fit(monkeypatch: p
     assert leader.transfers[4:] == [2, 3]
 
 
-def test_a_follower_hands_nothing_over(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_follower_hands_nothing_over() -> None:
     follower = Leader({2: 9}, {2: 1.0})
     follower.core.role = Role.FOLLOWER
-    monkeypatch.setattr(handover, "facts_of", lambda _driver, _now: SICK)
-    Resignation(follower.driver, Fitness(10, 1.0)).tick(0.0)
+    follower.resignation(Fitness(10, 1.0)).tick(SICK)
     assert not follower.transfers
 
 
@@ -103,16 +99,14 @@ ANSWERS = {
 def test_a_leader_hands_over_only_to_a_member_that_is_better_off(complaint: Complaint, answer: str) -> None:
     leader = Leader({2: 9, 3: 9}, {2: 1.0, 3: 0.0})
     fitness: Any = SimpleNamespace(tick=lambda _facts: None, complaint=complaint)
-    resignation = Resignation(leader.driver, fitness)
+    resignation = leader.resignation(fitness)
     condition, age_s = ANSWERS[answer]
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(handover, "facts_of", lambda _driver, _now: SICK)
-        resignation.tick(0.0)
-        assert leader.sent == [ConditionQuery(1, 2, 3), ConditionQuery(1, 3, 3)]
-        resignation.receive(Condition(3, 1, 3, 10, False), 2.0)
-        if condition is not None:
-            resignation.receive(condition, 2.0 - age_s)
-        resignation.tick(2.0)
+    resignation.tick(SICK)
+    assert leader.sent == [ConditionQuery(1, 2, 3), ConditionQuery(1, 3, 3)]
+    resignation.receive(Condition(3, 1, 3, 10, False), 2.0)
+    if condition is not None:
+        resignation.receive(condition, 2.0 - age_s)
+    resignation.tick(replace(SICK, now=2.0))
     is_better = {
         "well": True,
         "well but behind": complaint not in (Complaint.LAGS, Complaint.ENDLESS),
@@ -123,5 +117,5 @@ def test_a_leader_hands_over_only_to_a_member_that_is_better_off(complaint: Comp
 
 def test_a_member_reports_its_condition() -> None:
     member = Leader({}, {})
-    Resignation(member.driver, Fitness(10, 1.0)).receive(ConditionQuery(2, 1, 3), 0.0)
+    member.resignation(Fitness(10, 1.0)).receive(ConditionQuery(2, 1, 3), 0.0)
     assert member.sent == [Condition(1, 2, 3, 10, False)]

@@ -19,7 +19,7 @@ from quorate.consensus.recovery.replacement import Claim, Grant
 from quorate.consensus.start import bootstrap
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from tests.consensus.loop.test_driver import SEGMENT_BYTES, config_for, member, nobody, run
+from tests.consensus.local_member import SEGMENT_BYTES, config_for, member, nobody, run
 
 TWO = "default=http://localhost:2380,other=http://localhost:1"
 

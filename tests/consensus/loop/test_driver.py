@@ -3,89 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import ssl
-import time
-from collections.abc import AsyncIterator, Coroutine
-from contextlib import asynccontextmanager
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
-import uvloop
 
-from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, NoCourier, NoNetwork, closing, grown, until
-from quorate.consensus.cluster.calls import Calls
-from quorate.consensus.cluster.snapshots import IMAGE_LIFETIME_S, RETRY_S, SUFFIX, Image, Snapshots
-from quorate.consensus.loop.driver import Driver
-from quorate.consensus.members.membership import Membership
-from quorate.consensus.members.rules import Rules
-from quorate.consensus.metrics.stats import Stats
-from quorate.consensus.node import Node, make_driver
-from quorate.consensus.peers.round_trips import RoundTrips
+from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown, until
+from quorate.consensus.member import Host
+from quorate.consensus.metrics import Metrics
+from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
+from quorate.consensus.peers.traffic import RoundTrips
 from quorate.consensus.peers.transport import Peers, PeerSettings
-from quorate.consensus.raft.messages import ConfState
 from quorate.consensus.raft.messages import Role as RaftRole
-from quorate.consensus.raft.progress import Progress
-from quorate.consensus.recovery.lost_database import Rebuilding
-from quorate.consensus.recovery.lost_log import Rejoining
-from quorate.consensus.start import bootstrap
-from quorate.consensus.start.member_list import Known
-from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from quorate.wire.messages import ClusterOp, EntryKind, Part, pack_command
-from quorate.wire.messages import Op as CommandOp
-from quorate.wire.sockets import Address, Endpoint
-
-SEGMENT_BYTES = 256 * 1024
-
-
-def run(test: Coroutine[Any, Any, None]) -> None:
-    uvloop.run(test)
-
-
-def config_for(tmp_path: Path, **settings: Any) -> Config:
-    return Config(
-        data_dir=str(tmp_path / "data"),
-        run_dir=str(tmp_path),
-        heartbeat_interval=10,
-        unsafe_no_fsync=True,
-        **({"election_timeout": 50} | settings),
-    )
-
-
-def nobody(_url: str, _timeout: float) -> Known:
-    raise OSError("nobody there")
-
-
-@asynccontextmanager
-async def member(tmp_path: Path, hasten: bool = True, **settings: Any) -> AsyncIterator[Driver]:
-    """The only member of a cluster, stopped as by a crash."""
-    config = config_for(tmp_path, **settings)
-    start = bootstrap.start(config, nobody, SEGMENT_BYTES)
-    endpoint = Endpoint(tmp_path, Address(Part.CONSENSUS))
-    driver = make_driver(config, start, endpoint, random.Random(7))
-    driver.start(Node(driver, config, start, NoNetwork(), NoCourier()), hasten=hasten)
-    try:
-        yield driver
-    finally:
-        driver.stop()
-        endpoint.close()
-        start.wal.abandon()
-
-
-def bodies(state: list[Applied]) -> list[bytes]:
-    return [one.body for one in state]
-
-
-def is_led(api: FakeApi) -> bool:
-    return bool(api.roles) and api.roles.pop().is_leader
-
-
-def put(body: bytes) -> bytes:
-    return pack_command(CommandOp.PUT, body)
+from quorate.wire.messages import ClusterOp, EntryKind
+from tests.consensus.local_member import bodies, local_member, member, put, run
 
 
 def test_a_chunk_reaches_storage_through_the_log(tmp_path: Path) -> None:
@@ -108,9 +41,9 @@ def test_a_chunk_reaches_storage_through_the_log(tmp_path: Path) -> None:
 
 def test_a_member_is_published_without_waiting_for_a_tick(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            driver.parts.tick = lambda _now: None
-            await until(lambda: driver.roles.is_published)
+        async with local_member(tmp_path) as made:
+            made.on_tick = lambda _now: None
+            await until(lambda: made.driver.roles.is_published)
 
     run(scenario())
 
@@ -150,15 +83,13 @@ def test_reads_see_the_writes_before_them(tmp_path: Path) -> None:
 
 def test_metrics_have_etcds_names(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            loop = asyncio.get_running_loop()
+        host = Host(read_metrics=lambda answer: answer(metrics.render()))
+        async with local_member(tmp_path, host=host) as made:
+            loop, driver, calls = asyncio.get_running_loop(), made.driver, made.calls
             settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            peers = Peers(loop, settings, driver.membership, driver.enqueue, lambda: None, lambda _c, _h: None)
-            snapshots = Snapshots(loop, driver, settings, tmp_path)
-            calls = Calls(driver, Rules(strict=True, learners_max=1))
-            rejoining, rebuilding = Rejoining(driver, calls), Rebuilding(driver)
-            stats = Stats(driver, peers, snapshots, rejoining, rebuilding, RoundTrips(peers), calls.promotions)
-            driver.parts.stats = lambda answer: answer(stats.render())
+            peers = Peers(loop, settings, driver.membership, set(), lambda: driver, lambda: None)
+            receiver = SnapshotReceiver(loop, tmp_path, driver.install_snapshot)
+            metrics = Metrics(made, peers, receiver, RoundTrips(peers), None)
             storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
             with closing(storage, api):
                 for neighbour in (storage, api):
@@ -187,142 +118,6 @@ def test_metrics_have_etcds_names(tmp_path: Path) -> None:
             assert "etcd_disk_wal_write_duration_seconds_bucket" in text
 
     run(scenario())
-
-
-def test_an_image_in_transfer_survives_a_restart_of_storage(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            snapshots = Snapshots(asyncio.get_running_loop(), driver, settings, tmp_path)
-            served, arrived = tmp_path / f"{1:016x}{SUFFIX}", tmp_path / f"{0:016x}{SUFFIX}"
-            for path in (served, arrived):
-                path.write_bytes(b"image")
-            snapshots._image = Image(1, 1, served, driver.membership, 0.0, 5)
-            snapshots.installed(9)
-            assert served.exists()
-            assert not arrived.exists()
-
-    run(scenario())
-
-
-def test_a_new_image_at_the_same_index_is_kept_when_the_old_one_goes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            snapshots = Snapshots(asyncio.get_running_loop(), driver, settings, tmp_path)
-            await until(lambda: driver.seen_index >= 1)
-            path = tmp_path / f"{1:016x}.image.db"
-            path.write_bytes(b"image")
-            snapshots._image = Image(1, 1, path, driver.membership, 0.0, 5)
-            with monkeypatch.context() as patch:
-                patch.setattr(driver, "stream", SimpleNamespace(incarnation=7))
-                snapshots._asked_of = 7  # storage writes another image under the same name
-                snapshots.tick(1e9)
-            snapshots.image_taken(1, 1, str(path))
-            assert path.read_bytes() == b"image"
-            path.unlink()
-            snapshots.image_taken(1, 1, str(path))  # the file no longer exists: the image is requested again
-            assert not driver.failure.done()
-
-    run(scenario())
-
-
-def test_an_old_image_is_dropped_if_storage_ends_before_the_next_one(tmp_path: Path) -> None:
-    """Otherwise the old image and the log behind it would be kept for ever."""
-
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            snapshots = Snapshots(asyncio.get_running_loop(), driver, settings, tmp_path)
-            path = tmp_path / f"{1:016x}.image.db"
-            path.write_bytes(b"image")
-            snapshots._image = Image(1, 1, path, driver.membership, 0.0, 5)
-            snapshots._asked_of = 7  # the name now belongs to another image
-            snapshots.tick(1e9)
-            assert not path.exists()
-            assert snapshots.held_index() is None
-
-    run(scenario())
-
-
-def test_an_image_requested_before_storage_connects_is_requested_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            loop = asyncio.get_running_loop()
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            snapshots = Snapshots(loop, driver, settings, tmp_path)
-            later: list[tuple[object, ...]] = []
-            with monkeypatch.context() as patch:
-                patch.setattr(loop, "call_later", lambda *call: later.append(call))
-                snapshots.send(5)
-            assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
-
-    run(scenario())
-
-
-def test_an_image_older_than_the_members_log_is_not_sent_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The member would reject it and request it again, for as long as the image exists."""
-
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            snapshots = Snapshots(asyncio.get_running_loop(), driver, settings, tmp_path)
-            snapshots._image = Image(6, 1, tmp_path / "6.image.db", driver.membership, time.monotonic(), 5)
-            sent: list[int] = []
-            asked: list[bool] = []
-            monkeypatch.setattr(snapshots, "_start_streams", lambda image: sent.append(image.index))
-
-            def take_image() -> bool:
-                asked.append(True)
-                return True
-
-            monkeypatch.setattr(driver.stream, "take_image", take_image)
-            snapshots.send(5, 6)
-            assert ([6], []) == (sent, asked)
-            snapshots.send(5, 7)
-            assert ([6], [True]) == (sent, asked)
-
-    run(scenario())
-
-
-def test_the_log_behind_an_image_is_kept_until_the_member_has_caught_up(tmp_path: Path) -> None:
-    follower = Progress(1)
-    core = SimpleNamespace(
-        progress=lambda: {5: follower}, last_index=20, first_index=1, term=1, term_at=lambda _index: 1, role=None
-    )
-    core.report_snapshot = lambda *_report: None
-    stream = SimpleNamespace(take_image=lambda: True, incarnation=1, durable_index=6)
-    membership = Membership(7, 0, ConfState((9, 5)), {})
-    driver: Any = SimpleNamespace(
-        core=core,
-        stream=stream,
-        membership=membership,
-        membership_at=lambda _index: membership,
-        member=lambda _number: None,
-        schedule=lambda: None,
-        network=NoNetwork(),
-    )
-    loop: Any = SimpleNamespace(call_later=lambda *_call: None)
-    snapshots = Snapshots(loop, driver, PeerSettings(9, 1.0, 5000, ssl.create_default_context), tmp_path)
-    held = [snapshots.held_index()]
-    snapshots.send(5)
-    held.append(snapshots.held_index())
-    path = tmp_path / "8.image.db"
-    path.write_bytes(b"image")
-    snapshots.image_taken(8, 1, str(path))
-    held.append(snapshots.held_index())
-    snapshots._finished(5, True, 8)
-    held.append(snapshots.held_index())
-    later = time.monotonic() + IMAGE_LIFETIME_S + 1.0
-    for follower.match_index in (12, 20):
-        snapshots.tick(later)
-        held.append(snapshots.held_index())
-    assert [None, 6, 8, 8, 12, None] == held
-    assert not path.exists()
 
 
 def test_a_blocked_neighbour_causes_only_one_pending_retry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

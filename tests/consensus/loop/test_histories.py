@@ -16,7 +16,7 @@ from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
 from quorate.wire.messages import STORAGE_PLACE, Kind
 from quorate.wire.sockets import Channel, Message
-from tests.consensus.loop.test_driver import member, run
+from tests.consensus.local_member import member, run
 from tests.consensus.raft.cores import make_core
 
 TWO = "default=http://localhost:2380,other=http://localhost:1"

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus.cluster.pins import PATIENCE_S, Pins
 from quorate.consensus.log.wal import Wal
 from quorate.consensus.loop import retention
 from quorate.consensus.loop.retention import Retention
@@ -99,38 +98,6 @@ def test_a_full_disk_holds_no_log_for_members(leader: Leader, monkeypatch: pytes
     leader.follower.match_index = leader.held_index = 100
     monkeypatch.setattr(type(leader.wal), "lacks_room_because", OSError())
     assert 160 < leader.first_index_after_a_look() <= 181
-
-
-def test_a_pin_follows_its_member_and_ends_when_it_has_caught_up() -> None:
-    pins, follower = Pins(), Progress(1)
-    pins.add(5, 10, 30, 0.0)
-    held = []
-    for follower.match_index in (0, 10, 20, 29, 30):
-        pins.drop_finished(1.0, {5: follower})
-        held.append(pins.lowest())
-    assert [10, 10, 20, 29, None] == held
-
-
-def test_the_pin_of_a_member_without_progress_is_dropped() -> None:
-    pins, follower = Pins(), Progress(1)
-    pins.add(5, 10, 30, 0.0)
-    pins.drop_finished(PATIENCE_S, {5: follower})
-    follower.match_index = 20
-    pins.drop_finished(PATIENCE_S, {5: follower})
-    pins.drop_finished(2 * PATIENCE_S, {5: follower})
-    assert pins.lowest() == 20
-    pins.drop_finished(2 * PATIENCE_S + 0.1, {5: follower})
-    assert pins.lowest() is None
-
-
-def test_pins_end_with_their_members_and_with_the_leadership() -> None:
-    pins, follower = Pins(), Progress(1)
-    pins.add(5, 10, 30, 0.0)
-    pins.add(6, 12, 30, 0.0)
-    pins.drop_finished(1.0, {6: follower})
-    assert pins.lowest() == 12
-    pins.drop_finished(1.0, {})
-    assert pins.lowest() is None
 
 
 @pytest.mark.parametrize(("applied", "matched", "dropped"), [(200, 200, 200), (150, 200, 150), (200, 70, 70)])

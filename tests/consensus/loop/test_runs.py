@@ -7,41 +7,24 @@ from __future__ import annotations
 import asyncio
 import errno
 import json
-import os
-import ssl
-import threading
 import time
-from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass
 from http import HTTPStatus
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
-import google_crc32c
 import pytest
 
 from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, closing, grown, until
-from quorate.consensus.cluster import snapshots as snapshots_of
-from quorate.consensus.cluster.calls import Calls
-from quorate.consensus.cluster.snapshots import RETRY_S, Described, Image, Snapshots
 from quorate.consensus.loop import retention as retention_of
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.members.membership import Member, pack_newcomer
-from quorate.consensus.members.rules import Rules
 from quorate.consensus.peers.frames import (
     Call,
     CallReply,
-    PeerMessage,
-    SnapshotAck,
-    SnapshotChunk,
-    SnapshotEnd,
-    SnapshotMeta,
 )
-from quorate.consensus.peers.handshake import SNAPSHOT, Hello
-from quorate.consensus.peers.transport import PeerSettings
 from quorate.consensus.raft.messages import (
     NOBODY,
     ConfChange,
@@ -53,11 +36,11 @@ from quorate.consensus.raft.messages import (
     Refusal,
 )
 from quorate.consensus.raft.messages import Role as RaftRole
-from quorate.consensus.recovery.replacement import Claim, Replacing
+from quorate.consensus.recovery.replacement import Claim
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.messages import APPLIED, CLUSTER_CALL, STORAGE_HELLO, ClusterOp, Kind, Origin, pack_chunk
-from tests.consensus.loop.test_driver import member, put, run
+from tests.consensus.local_member import local_member, member, put, run
 
 TWO = "default=http://localhost:2380,other=http://localhost:1"
 
@@ -79,13 +62,12 @@ def test_an_answer_to_a_call_of_an_earlier_run_is_dropped(tmp_path: Path) -> Non
     async def scenario() -> None:
         numbers: list[int] = []
         for _ in range(2):
-            async with member(tmp_path, initial_cluster=TWO) as driver:
+            async with local_member(tmp_path, initial_cluster=TWO) as made:
+                driver = made.driver
                 other = told_of_a_leader(driver)
-                calls = Calls(driver, Rules(strict=True, learners_max=1))
-                driver.parts.take_peer_call = calls.take_peer
                 outcomes: list[object] = []
                 request = rpc.MemberRemoveRequest(ID=5).SerializeToString()
-                calls.perform(ClusterOp.MEMBER_REMOVE, request, outcomes.append)
+                made.calls.perform(ClusterOp.MEMBER_REMOVE, request, outcomes.append)
                 driver.turn()
                 numbers += [call.number for call in sent_by(driver, Call)]
                 driver.enqueue([CallReply(other, driver.member_id, 1, numbers[0], 0, b"")])
@@ -165,10 +147,8 @@ def test_storage_ignores_a_snapshot_older_than_its_state(tmp_path: Path) -> None
 
 def test_the_second_of_two_concurrent_additions_of_an_address_fails(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            calls = Calls(driver, Rules(strict=True, learners_max=5))
-            driver.parts.take_call, driver.parts.tick = calls.take, calls.check_waiting
-            driver.parts.membership_changed = lambda: calls.check_waiting(0.0)
+        async with local_member(tmp_path, max_learners=5) as made:
+            driver = made.driver
             storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
             with closing(storage, api):
                 for neighbour in (storage, api):
@@ -190,10 +170,8 @@ def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytest.Monk
     """An earlier leader may still commit its change. A second replacement would create an id without a member."""
 
     async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            calls = Calls(driver, Rules(strict=True, learners_max=5))
-            driver.parts.membership_changed = lambda: calls.check_waiting(0.0)
-            replacing = Replacing(driver, calls)
+        async with local_member(tmp_path, max_learners=5) as made:
+            driver = made.driver
             clock = count(1000).__next__  # each second has its own ids
             monkeypatch.setattr("quorate.wire.system.clock", SimpleNamespace(**vars(time) | {"time": clock}))
             storage = FakeStorage(tmp_path, [])
@@ -207,7 +185,7 @@ def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytest.Monk
                 driver.turn()
                 await until(lambda: 5 in driver.membership.members)
                 for answer in answers:
-                    replacing._decide(Claim(0, 5, learner.peer_urls), answer)
+                    made.replacing._decide(Claim(0, 5, learner.peer_urls), answer)
                 await until(lambda: all(answer.done() for answer in answers))
                 assert [status for status, _ in map(Future.result, answers)] == [
                     HTTPStatus.OK,
@@ -215,38 +193,6 @@ def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytest.Monk
                 ]
                 granted = json.loads(answers[0].result()[1])["id"]
                 assert driver.membership.members.keys() == {driver.member_id, granted}
-
-    run(scenario())
-
-
-def image_of(driver: Driver, path: Path) -> Image:
-    path.write_bytes(b"image")
-    return Image(1, 1, path, driver.membership, 0.0, 5)
-
-
-def test_a_voter_needed_for_its_own_addition_gets_an_image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            await until(lambda: driver.core.role is RaftRole.LEADER and driver.core.commit_index > 0)
-            newcomer = Member(5, ("http://localhost:1",))
-            change = [ConfChange(ConfChangeKind.ADD_VOTER, 5)]
-            assert driver.core.propose_conf_change(change, pack_newcomer(newcomer)) is None
-            driver.turn()
-            assert 5 not in driver.membership.members  # without this member, nothing can be committed
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            snapshots = Snapshots(asyncio.get_running_loop(), driver, settings, tmp_path)
-            streams: list[tuple[int, tuple[str, ...]]] = []
-            started = threading.Event()
-
-            def stream(number: int, urls: tuple[str, ...], _image: Image, _term: int) -> None:
-                streams.append((number, urls))
-                started.set()
-
-            monkeypatch.setattr(snapshots, "_stream", stream)
-            snapshots._targets.add(5)
-            snapshots._start_streams(image_of(driver, tmp_path / "image"))
-            await until(started.is_set)
-            assert streams == [(5, newcomer.peer_urls)]
 
     run(scenario())
 
@@ -261,24 +207,8 @@ def test_a_restarted_member_reaches_members_whose_addition_is_uncommitted(tmp_pa
             driver.turn()
         async with member(tmp_path) as driver:
             assert 5 in driver.core.conf_state.voters
-            assert driver.member(5) == newcomer
-            assert driver.member(6) is None
-
-    run(scenario())
-
-
-def test_sending_an_image_to_an_unknown_member_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            loop = asyncio.get_running_loop()
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            snapshots = Snapshots(loop, driver, settings, tmp_path)
-            later: list[tuple[object, ...]] = []
-            with monkeypatch.context() as patch:
-                patch.setattr(loop, "call_later", lambda *call: later.append(call))
-                snapshots._targets.add(5)
-                snapshots._start_streams(image_of(driver, tmp_path / "image"))
-            assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
+            assert driver.members.member(5) == newcomer
+            assert driver.members.member(6) is None
 
     run(scenario())
 
@@ -330,66 +260,5 @@ def test_a_full_disk_keeps_the_log_longer_and_does_not_end_the_member(
                 is_full = False
                 retention.drop_segments(2.0, driver.seen_index, driver.membership, driver.seen_index)
                 assert len(dropped) == 1
-
-    run(scenario())
-
-
-@dataclass
-class Frames:
-    """A stream with an image of two chunks."""
-
-    pieces: tuple[bytes, bytes]
-    membership: Any
-    sent: list[PeerMessage]
-    told: int = 0
-
-    def send(self, message: PeerMessage) -> None:
-        self.sent.append(message)
-
-    def receive(self) -> PeerMessage:
-        first, second = self.pieces
-        described = Described(7, 1, len(first) + len(second), "0" * 32, self.membership)
-        self.told += 1
-        match self.told:
-            case 1:
-                return SnapshotMeta(2, 1, 1, described.pack())
-            case 2:
-                return SnapshotChunk(2, 1, 1, 0, google_crc32c.value(first), first)
-            case 3:
-                return SnapshotChunk(2, 1, 1, len(first), google_crc32c.value(second), second)
-            case _:
-                return SnapshotEnd(2, 1, 1, google_crc32c.value(first + second))
-
-
-@pytest.mark.parametrize("name", ["fdatasync", "fsync"])
-def test_an_image_with_a_failed_disk_write_is_not_installed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
-) -> None:
-    """The kernel reports a failed write only once. The last sync of the file succeeds all the same."""
-
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
-            directory = tmp_path / "images"
-            directory.mkdir()
-            snapshots = Snapshots(asyncio.get_running_loop(), driver, settings, directory)
-            frames = Frames((b"a" * 100, b"b" * 100), driver.membership, [])
-            hello = Hello(SNAPSHOT, driver.membership.cluster_id, 2, 1)
-            failures = [OSError(errno.EIO, "Input/output error")]
-            real: Callable[[int], None] = getattr(os, name)
-
-            def sync(descriptor: int) -> None:
-                if failures and Path(f"/proc/self/fd/{descriptor}").readlink().suffix == ".part":
-                    raise failures.pop()
-                real(descriptor)
-
-            with monkeypatch.context() as patch:
-                patch.setattr(snapshots_of, "SYNC_BYTES", 50)
-                patch.setattr(os, name, sync)
-                with pytest.raises(OSError, match=r"No such file|Input/output"):
-                    await asyncio.to_thread(snapshots._receive_image, cast("Any", frames), hello)
-            assert not failures
-            assert not list(directory.iterdir())
-            assert all(isinstance(message, SnapshotAck) and message.offset < 200 for message in frames.sent)
 
     run(scenario())

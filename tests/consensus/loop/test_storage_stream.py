@@ -11,7 +11,7 @@ import pytest
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown, until
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.versions import CLUSTER_VERSION
-from tests.consensus.loop.test_driver import bodies, is_led, member, put, run
+from tests.consensus.local_member import bodies, is_led, member, put, run
 
 
 def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Path) -> None:

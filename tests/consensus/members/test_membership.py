@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.consensus.log.wal_format import DamagedLog
-from quorate.consensus.members.known_members import KnownMembers, known_membership
+from quorate.consensus.members.known_members import KnownMembers
 from quorate.consensus.members.membership import (
     Member,
     Membership,
@@ -252,8 +252,7 @@ def test_the_cluster_version_is_known_at_each_index_after_a_restart() -> None:
     founded = Membership.founded([Member(1, ("http://a:2380",))])
     versions = {2: "3.6.0", 5: "3.7.0", 7: "3.6.0"}
     entries = [Entry(index, 1, EntryKind.ATTR, pack_cluster_version(one)) for index, one in versions.items()]
-    known = KnownMembers(known_membership(founded, entries, 6))
-    known.recall_versions(founded, entries)
+    known = KnownMembers.recovered(founded, entries, 6)
     known.apply(entries[-1])
     expected = ["", "3.6.0", "3.6.0", "3.6.0", "3.7.0", "3.7.0", "3.6.0"]
     assert expected == [known.version_at(index) for index in range(1, 8)]

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -21,8 +22,9 @@ from harness.tls.authority import DAY, Authority
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.connections import listen
 from quorate.consensus.peers.frames import PeerMessage
-from quorate.consensus.peers.handshake import Hello, pack_hello, parse_hello, parse_request
-from quorate.consensus.peers.round_trips import RoundTrips
+from quorate.consensus.peers.handshake import Hello, answer, pack_hello, parse_hello, parse_request
+from quorate.consensus.peers.port import Handlers, PeerPort
+from quorate.consensus.peers.traffic import RoundTrips
 from quorate.consensus.peers.transport import Peers, PeerSettings
 from quorate.consensus.raft.messages import Append, Entry, EntryKind, Heartbeat
 from quorate.node.settings.config import Config
@@ -52,6 +54,7 @@ class End:
     """The connections of one member."""
 
     peers: Peers
+    port: PeerPort
     number: int
     heard: list[PeerMessage] = field(default_factory=list)
 
@@ -85,6 +88,16 @@ def bound(url: str = "http://127.0.0.1:0") -> tuple[socket.socket, int]:
     return listener, listener.getsockname()[1]
 
 
+def end_of(loop, settings: PeerSettings, membership: Membership, listener: tuple[socket.socket, bool]) -> End:
+    heard: list[PeerMessage] = []
+    receiver = SimpleNamespace(has_empty_log=False, enqueue=heard.extend)
+    peers = Peers(loop, settings, membership, set(), lambda: receiver, lambda: None)
+    handlers = Handlers(lambda request, _body: answer(request, membership, False, 0), None, None, socket.socket.close)
+    port = PeerPort(loop, settings, peers, receiver, handlers, [listener])
+    peers.update(membership)
+    return End(peers, port, settings.member_id, heard)
+
+
 @asynccontextmanager
 async def connected(*sides: policy.TlsFiles) -> AsyncIterator[list[End]]:
     """Members 1, 2, … with these certificates. Each is started and dials the others."""
@@ -97,7 +110,6 @@ async def connected(*sides: policy.TlsFiles) -> AsyncIterator[list[End]]:
     membership = replace(Membership.founded(list(members.values())), members=members)
     ends = []
     for number, (files, (listener, _)) in enumerate(zip(sides, listeners, strict=True), 1):
-        heard: list[PeerMessage] = []
         settings = PeerSettings(
             number,
             2.0,
@@ -106,13 +118,12 @@ async def connected(*sides: policy.TlsFiles) -> AsyncIterator[list[End]]:
             contexts.server_context(files) if files.enabled else None,
             partial(policy.check_peer, files),
         )
-        peers = Peers(loop, settings, membership, heard.extend, lambda: None, lambda _c, _h: None)
-        ends.append(End(peers, number, heard))
-        peers.start([(listener, files.enabled)])
+        ends.append(end_of(loop, settings, membership, (listener, files.enabled)))
     try:
         yield ends
     finally:
         for end in ends:
+            end.port.close()
             end.peers.close()
 
 
@@ -206,7 +217,7 @@ def test_members_with_generated_certificates_exchange_messages(
             await heard_by(two, 1)
             certificates = []
             for number, files in enumerate(sides, 1):
-                port = int(one.peers._membership.members[number].peer_urls[0].rpartition(":")[2])
+                port = int(one.peers.membership.members[number].peer_urls[0].rpartition(":")[2])
                 certificates.append(await asyncio.to_thread(shown, port))
                 assert (certificates[-1], True) == of_files(files)
             assert certificates[0] != certificates[1]
@@ -244,7 +255,7 @@ def test_a_new_address_does_not_end_existing_connections() -> None:
     async def scenario() -> None:
         async with connected(PLAIN, PLAIN) as (one, two):
             await active(one, two)
-            moved = one.peers._membership
+            moved = one.peers.membership
             members = {**moved.members, 2: Member(2, ("https://127.0.0.1:1",))}
             one.peers.update(replace(moved, members=members))
             one.beat(2)
@@ -315,7 +326,7 @@ def test_the_log_names_plain_text_on_a_tls_port_and_the_reverse(
     async def scenario() -> None:
         async with connected(good_files(authority, "one"), PLAIN) as (one, two):
             for number, said in ((1, b"GET /members HTTP/1.1\r\n\r\n"), (2, b"\x16\x03\x01\x02\x00")):
-                port = int(one.peers._membership.members[number].peer_urls[0].rpartition(":")[2])
+                port = int(one.peers.membership.members[number].peer_urls[0].rpartition(":")[2])
                 reader, writer = await asyncio.open_connection("127.0.0.1", port)
                 writer.write(said)
                 with contextlib.suppress(ConnectionResetError):
@@ -342,7 +353,7 @@ def test_new_certificates_are_used_without_a_restart(authority: Authority) -> No
         async with connected(good_files(authority, "one"), good_files(authority, "two")) as (one, two):
             await active(one, two)
             await active(two, one)
-            port = int(one.peers._membership.members[1].peer_urls[0].rpartition(":")[2])
+            port = int(one.peers.membership.members[1].peer_urls[0].rpartition(":")[2])
             cert, key, _ = authority.files("asking", Subject("asking", LOCAL), Purpose.PEER)
             before = await asyncio.to_thread(serial, port, cert, key)
             authority.files("one", Subject("one", LOCAL), Purpose.PEER)
@@ -358,7 +369,7 @@ def test_a_returning_member_answers_members_added_in_the_meantime() -> None:
         async with connected(PLAIN, PLAIN) as (added, away):
             await active(added, away)
             await active(away, added)
-            known = away.peers._membership
+            known = away.peers.membership
             old = replace(known, members={2: known.members[2]})
             away.peers.update(old)
             for incoming in list(away.peers._incoming.values()):

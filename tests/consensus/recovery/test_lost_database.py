@@ -7,17 +7,9 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown, until
-from quorate.consensus.loop.driver import Driver
-from quorate.consensus.recovery.lost_database import Rebuilding
-from tests.consensus.loop.test_driver import member, run
+from tests.consensus.local_member import local_member, run
 
 ENTRIES = 100
-
-
-def rebuilding_of(driver: Driver) -> Rebuilding:
-    rebuilding = Rebuilding(driver)
-    driver.parts.tick = rebuilding.advance
-    return rebuilding
 
 
 def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -> None:
@@ -25,9 +17,9 @@ def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -> None
         state: list[Applied] = []
         loop = asyncio.get_running_loop()
         api = FakeApi(tmp_path)
-        async with member(tmp_path) as driver, AsyncExitStack() as stack:
+        async with local_member(tmp_path) as made, AsyncExitStack() as stack:
             stack.enter_context(closing(api))
-            rebuilding = rebuilding_of(driver)
+            rebuilding = made.rebuilding
             storage = FakeStorage(tmp_path, state)
             with closing(storage):
                 api.attach(loop)
@@ -53,8 +45,8 @@ def test_a_storage_without_its_last_rows_is_not_counted_as_rebuilt(tmp_path: Pat
     async def scenario() -> None:
         state: list[Applied] = []
         loop = asyncio.get_running_loop()
-        async with member(tmp_path) as driver:
-            rebuilding = rebuilding_of(driver)
+        async with local_member(tmp_path) as made:
+            rebuilding = made.rebuilding
             storage, api = FakeStorage(tmp_path, state), FakeApi(tmp_path)
             with closing(storage, api):
                 storage.attach(loop)
@@ -66,7 +58,7 @@ def test_a_storage_without_its_last_rows_is_not_counted_as_rebuilt(tmp_path: Pat
             with closing(storage):
                 storage.attach(loop)
                 await grown(state, 1)
-                await until(lambda: driver.stream.has(driver.core.commit_index))
+                await until(lambda: made.driver.stream.has(made.driver.core.commit_index))
                 rebuilding.advance(0.0)
             assert (rebuilding.rebuilt, rebuilding.is_waiting) == (0, False)
 

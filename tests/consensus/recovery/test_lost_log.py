@@ -31,15 +31,10 @@ class Situation:
         self.core = SimpleNamespace(leader_id=1, commit_index=1, conf_state_at=lambda index: confs[index - 1])
         self.applied_index = self.core.commit_index
         own = Member(3, ("http://10.0.0.3:2380",), is_learner=3 not in confs[-1].voters)
-        driver: Any = SimpleNamespace(
-            member_id=3,
-            core=self.core,
-            membership=SimpleNamespace(members={3: own}),
-            wal=SimpleNamespace(directory=directory),
-            stream=SimpleNamespace(has=lambda index: self.applied_index >= index),
-        )
+        replica: Any = SimpleNamespace(core=self.core, own=own)
+        stream: Any = SimpleNamespace(has=lambda index: self.applied_index >= index)
         calls: Any = SimpleNamespace(perform=lambda _op, request, _done: self.asked.append(request))
-        self.rejoining = Rejoining(driver, calls)
+        self.rejoining = Rejoining(replica, stream, calls, directory)
 
 
 def test_a_learner_asks_for_its_vote_once_a_second(tmp_path: Path) -> None:

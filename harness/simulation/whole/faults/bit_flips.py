@@ -71,8 +71,8 @@ class Asking:
 
     def _decide(self, other: SimNode, claim: Claim, call: int) -> None:
         done = _Answer(self, other.consensus.process, call)
-        if other.consensus.parts is not None:
-            other.consensus.parts.replacing._decide(claim, done)  # type: ignore[arg-type]
+        if other.consensus.member is not None:
+            other.consensus.member.replacing._decide(claim, done)  # type: ignore[arg-type]
 
     def answered(self, call: int, status: HTTPStatus, body: bytes) -> None:
         if call != self._call:

@@ -14,9 +14,9 @@ from harness.simulation.whole.system.lanes import Epoll, Link
 from harness.simulation.whole.system.loop import Loop, loops
 from harness.simulation.whole.system.threads import Executor, Poll, Threading, WakeUps
 from harness.simulation.whole.system.world import SECOND, current
-from quorate.consensus.cluster import snapshots
 from quorate.consensus.log import wal
 from quorate.consensus.loop import retention as retention_module
+from quorate.consensus.loop import snapshots
 from quorate.storage import commits, position_reports
 from quorate.storage.db import database
 from quorate.storage.mvcc import compaction

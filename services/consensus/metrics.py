@@ -11,42 +11,31 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from quorate.consensus.cluster.calls import Promotions
-from quorate.consensus.cluster.gate import Gate
-from quorate.consensus.cluster.snapshots import Snapshots
-from quorate.consensus.loop.driver import Driver
-from quorate.consensus.metrics.follower_lag import followers
-from quorate.consensus.peers.round_trips import RoundTrips
+from quorate.consensus.member import LocalMember
+from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
+from quorate.consensus.peers.traffic import RoundTrips
 from quorate.consensus.peers.transport import Peers
 from quorate.consensus.raft.messages import NOBODY
 from quorate.consensus.raft.messages import Role as RaftRole
-from quorate.consensus.recovery.lost_database import Rebuilding
-from quorate.consensus.recovery.lost_log import Rejoining
 from quorate.node.tls.expiry import Expiry
 
 
-class Stats(Collector):
+class Metrics(Collector):
     """Collects metrics from the parts of a running member."""
 
     def __init__(
         self,
-        driver: Driver,
+        member: LocalMember,
         peers: Peers,
-        snapshots: Snapshots,
-        rejoining: Rejoining,
-        rebuilding: Rebuilding,
+        receiver: SnapshotReceiver,
         round_trips: RoundTrips,
-        promotions: Promotions,
-        expiry: Expiry | None = None,
+        expiry: Expiry | None,
     ) -> None:
-        self._rebuilding = rebuilding
-        self._round_trips = round_trips
-        self._rejoining = rejoining
-        self._promotions = promotions
-        self._driver = driver
-        self._gate = Gate(driver)
+        self._member = member
+        self._driver = member.driver
         self._peers = peers
-        self._snapshots = snapshots
+        self._receiver = receiver
+        self._round_trips = round_trips
         self.registry = CollectorRegistry(auto_describe=False)
         self.registry.register(self)
         if expiry is not None:
@@ -65,15 +54,15 @@ class Stats(Collector):
         yield from self._server()
         yield from self._log()
         yield from self._network()
-        yield self._distances()
-        yield from followers(self._driver.core)
+        yield self._round_trip_times()
+        yield self._lags()
         yield from self._healing()
         yield from self._levels()
 
     def _server(self) -> Iterator[Metric]:
         driver = self._driver
         core = driver.core
-        own = driver.membership.members.get(driver.member_id)
+        own = driver.replica.own
         prefix = "etcd_server_"
         yield GaugeMetricFamily(
             prefix + "has_leader", "Whether or not a leader exists.", value=core.leader_id != NOBODY
@@ -120,12 +109,12 @@ class Stats(Collector):
             value=driver.stream.is_installing,
         )
         yield CounterMetricFamily(
-            prefix + "learner_promote_successes", "Learners promoted.", value=self._promotions.succeeded
+            prefix + "learner_promote_successes", "Learners promoted.", value=self._member.calls.promotions.succeeded
         )
         refused = GaugeMetricFamily(
             prefix + "learner_promote_failures", "Learners that could not be promoted.", labels=["Reason"]
         )
-        for reason, count in sorted(self._promotions.failed.items()):
+        for reason, count in sorted(self._member.calls.promotions.failed.items()):
             refused.add_metric([reason], count)
         yield refused
         server_id = GaugeMetricFamily(prefix + "id", "The member id.", labels=["server_id"])
@@ -143,20 +132,22 @@ class Stats(Collector):
             value=self._driver.membership.level.number,
         )
         yield GaugeMetricFamily(
-            "quorate_members_too_old", "Connected members that do not know this level.", value=len(self._gate.too_old())
+            "quorate_members_too_old",
+            "Connected members that do not know this level.",
+            value=len(self._member.gate.too_old()),
         )
 
     def _healing(self) -> Iterator[Metric]:
         yield GaugeMetricFamily(
             "quorate_recovering",
             "Whether this member lost its log or its database and has not got it back yet.",
-            value=self._rejoining.is_recovering or self._rebuilding.is_waiting,
+            value=self._member.rejoining.is_recovering or self._member.rebuilding.is_waiting,
         )
         recoveries = CounterMetricFamily(
             "quorate_recoveries", "How often this member got back what was damaged.", labels=["what"]
         )
-        recoveries.add_metric(["log"], self._rejoining.recoveries)
-        recoveries.add_metric(["database"], self._rebuilding.rebuilt)
+        recoveries.add_metric(["log"], self._member.rejoining.recoveries)
+        recoveries.add_metric(["database"], self._member.rebuilding.rebuilt)
         yield recoveries
 
     def _log(self) -> Iterator[Metric]:
@@ -165,13 +156,23 @@ class Stats(Collector):
         yield wal.writes.metric("etcd_disk_wal_write_duration_seconds", "Writes to the log, without the wait.")
         yield GaugeMetricFamily("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", value=wal.written_bytes)
 
-    def _distances(self) -> Metric:
+    def _round_trip_times(self) -> Metric:
         histogram = HistogramMetricFamily(
             "etcd_network_peer_round_trip_time_seconds", "Round trips between members.", labels=["To"]
         )
         for number, durations in self._round_trips.durations.items():
             histogram.add_metric([f"{number:x}"], durations.cumulated(), durations.total)
         return histogram
+
+    def _lags(self) -> Metric:
+        """Empty on members that do not lead."""
+        core = self._driver.core
+        behind = GaugeMetricFamily(
+            "quorate_member_entries_behind", "Log entries that a member does not have yet.", labels=["To"]
+        )
+        for number, progress in core.progress().items():
+            behind.add_metric([f"{number:x}"], max(0, core.last_index - progress.match_index))
+        return behind
 
     def _network(self) -> Iterator[Metric]:
         local = f"{self._driver.member_id:x}"
@@ -194,13 +195,13 @@ class Stats(Collector):
             failed.add_metric([remote], peer.sent_failures)
         yield from (known, active, lost, sent, received, failed)
         for name, value in (
-            ("snapshot_send_success", self._snapshots.sent),
-            ("snapshot_send_failures", self._snapshots.send_failures),
-            ("snapshot_receive_success", self._snapshots.received),
+            ("snapshot_send_success", self._driver.snapshots.sent),
+            ("snapshot_send_failures", self._driver.snapshots.send_failures),
+            ("snapshot_receive_success", self._receiver.received),
         ):
             yield CounterMetricFamily(prefix + name, "Snapshots between members.", value=value)
         for name, text, durations in (
-            ("save_total", "Receiving an image and making it durable.", self._snapshots.saves),
-            ("fsync", "Waiting for the disk at the end of that.", self._snapshots.syncs),
+            ("save_total", "Receiving an image and making it durable.", self._receiver.saves),
+            ("fsync", "Waiting for the disk at the end of that.", self._receiver.syncs),
         ):
             yield durations.metric(f"etcd_snap_db_{name}_duration_seconds", text)

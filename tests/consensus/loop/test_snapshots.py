@@ -1,0 +1,301 @@
+"""Snapshots for other members: their lifetime, the log behind them, and their reception."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import google_crc32c
+import pytest
+
+from harness.fakes.neighbours import NoNetwork, until
+from quorate.consensus.loop.driver import Driver
+from quorate.consensus.loop.replica import Replica, Times
+from quorate.consensus.loop.snapshots import IMAGE_LIFETIME_S, PIN_PATIENCE_S, RETRY_S, Pin, SnapshotSender
+from quorate.consensus.members.known_members import KnownMembers
+from quorate.consensus.members.membership import Member, Membership, pack_newcomer
+from quorate.consensus.peers import snapshot_transfer
+from quorate.consensus.peers.frames import (
+    PeerMessage,
+    SnapshotAck,
+    SnapshotChunk,
+    SnapshotEnd,
+    SnapshotMeta,
+)
+from quorate.consensus.peers.handshake import SNAPSHOT, Hello
+from quorate.consensus.peers.snapshot_transfer import (
+    Described,
+    Snapshot,
+    SnapshotReceiver,
+    delete_received,
+    received_path,
+)
+from quorate.consensus.raft.messages import (
+    ConfChange,
+    ConfChangeKind,
+    ConfState,
+)
+from quorate.consensus.raft.messages import Role as RaftRole
+from quorate.consensus.raft.progress import Progress
+from tests.consensus.local_member import member, run
+
+
+def test_only_received_snapshots_up_to_the_applied_index_are_deleted(tmp_path: Path) -> None:
+    made = tmp_path / f"{1:016x}.image.db"
+    for path in (made, received_path(tmp_path, 9), received_path(tmp_path, 10)):
+        path.touch()
+    delete_received(tmp_path, 9)
+    assert {made, received_path(tmp_path, 10)} == set(tmp_path.iterdir())
+
+
+def test_a_new_image_at_the_same_index_is_kept_when_the_old_one_goes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            snapshots = driver.snapshots
+            await until(lambda: driver.seen_index >= 1)
+            path = tmp_path / f"{1:016x}.image.db"
+            path.write_bytes(b"image")
+            snapshots._image = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+            with monkeypatch.context() as patch:
+                patch.setattr(snapshots, "_stream", SimpleNamespace(incarnation=7))
+                snapshots._asked_of = 7  # storage writes another image under the same name
+                snapshots.tick(1e9)
+            snapshots.image_taken(1, 1, str(path))
+            assert path.read_bytes() == b"image"
+            path.unlink()
+            snapshots.image_taken(1, 1, str(path))  # the file no longer exists: the image is requested again
+            assert not driver.failure.done()
+
+    run(scenario())
+
+
+def test_an_old_image_is_dropped_if_storage_ends_before_the_next_one(tmp_path: Path) -> None:
+    """Otherwise the old image and the log behind it would be kept for ever."""
+
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            snapshots = driver.snapshots
+            path = tmp_path / f"{1:016x}.image.db"
+            path.write_bytes(b"image")
+            snapshots._image = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+            snapshots._asked_of = 7  # the name now belongs to another image
+            snapshots.tick(1e9)
+            assert not path.exists()
+            assert snapshots.held_index() is None
+
+    run(scenario())
+
+
+def test_an_image_requested_before_storage_connects_is_requested_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            loop = asyncio.get_running_loop()
+            snapshots = driver.snapshots
+            later: list[tuple[object, ...]] = []
+            with monkeypatch.context() as patch:
+                patch.setattr(loop, "call_later", lambda *call: later.append(call))
+                snapshots.send(5)
+            assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
+
+    run(scenario())
+
+
+def test_an_image_older_than_the_members_log_is_not_sent_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The member would reject it and request it again, for as long as the image exists."""
+
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            snapshots = driver.snapshots
+            snapshots._image = Snapshot(6, 1, tmp_path / "6.image.db", driver.membership, time.monotonic(), 5)
+            sent: list[int] = []
+            asked: list[bool] = []
+            monkeypatch.setattr(snapshots, "_start_streams", lambda image: sent.append(image.index))
+
+            def take_image() -> bool:
+                asked.append(True)
+                return True
+
+            monkeypatch.setattr(driver.stream, "take_image", take_image)
+            snapshots.send(5, 6)
+            assert ([6], []) == (sent, asked)
+            snapshots.send(5, 7)
+            assert ([6], [True]) == (sent, asked)
+
+    run(scenario())
+
+
+def test_the_log_behind_an_image_is_kept_until_the_member_has_caught_up(tmp_path: Path) -> None:
+    follower = Progress(1)
+    core = SimpleNamespace(
+        progress=lambda: {5: follower}, last_index=20, first_index=1, term=1, term_at=lambda _index: 1, role=None
+    )
+    core.report_snapshot = lambda *_report: None
+    stream = SimpleNamespace(take_image=lambda: True, incarnation=1, durable_index=6)
+    membership = Membership(7, 0, ConfState((9, 5)), {})
+    replica: Any = Replica(9, 1, 0, core, KnownMembers(membership), NoNetwork(), Times(0.1, 1.0), lambda: None)
+    loop: Any = SimpleNamespace(call_later=lambda *_call: None)
+    snapshots = SnapshotSender(loop, replica, stream, lambda _index: membership, tmp_path)
+    held = [snapshots.held_index()]
+    snapshots.send(5)
+    held.append(snapshots.held_index())
+    path = tmp_path / "8.image.db"
+    path.write_bytes(b"image")
+    snapshots.image_taken(8, 1, str(path))
+    held.append(snapshots.held_index())
+    snapshots._finished(5, 8, True)
+    held.append(snapshots.held_index())
+    later = time.monotonic() + IMAGE_LIFETIME_S + 1.0
+    for follower.match_index in (12, 20):
+        snapshots.tick(later)
+        held.append(snapshots.held_index())
+    assert [None, 6, 8, 8, 12, None] == held
+    assert not path.exists()
+
+
+def image_of(driver: Driver, path: Path) -> Snapshot:
+    path.write_bytes(b"image")
+    return Snapshot(1, 1, path, driver.membership, 0.0, 5)
+
+
+def test_a_voter_needed_for_its_own_addition_gets_an_image(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            await until(lambda: driver.core.role is RaftRole.LEADER and driver.core.commit_index > 0)
+            newcomer = Member(5, ("http://localhost:1",))
+            change = [ConfChange(ConfChangeKind.ADD_VOTER, 5)]
+            assert driver.core.propose_conf_change(change, pack_newcomer(newcomer)) is None
+            driver.turn()
+            assert 5 not in driver.membership.members  # without this member, nothing can be committed
+            snapshots = driver.snapshots
+            snapshots._targets.add(5)
+            snapshots._start_streams(image_of(driver, tmp_path / "image"))
+            assert [receiver for receiver, _ in driver.network.transfers] == [newcomer]
+
+    run(scenario())
+
+
+def test_sending_an_image_to_an_unknown_member_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            loop = asyncio.get_running_loop()
+            snapshots = driver.snapshots
+            later: list[tuple[object, ...]] = []
+            with monkeypatch.context() as patch:
+                patch.setattr(loop, "call_later", lambda *call: later.append(call))
+                snapshots._targets.add(5)
+                snapshots._start_streams(image_of(driver, tmp_path / "image"))
+            assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
+
+    run(scenario())
+
+
+@dataclass
+class Frames:
+    """A stream with an image of two chunks."""
+
+    pieces: tuple[bytes, bytes]
+    membership: Any
+    sent: list[PeerMessage]
+    told: int = 0
+
+    def send(self, message: PeerMessage) -> None:
+        self.sent.append(message)
+
+    def receive(self) -> PeerMessage:
+        first, second = self.pieces
+        described = Described(7, 1, len(first) + len(second), "0" * 32, self.membership)
+        self.told += 1
+        match self.told:
+            case 1:
+                return SnapshotMeta(2, 1, 1, described.pack())
+            case 2:
+                return SnapshotChunk(2, 1, 1, 0, google_crc32c.value(first), first)
+            case 3:
+                return SnapshotChunk(2, 1, 1, len(first), google_crc32c.value(second), second)
+            case _:
+                return SnapshotEnd(2, 1, 1, google_crc32c.value(first + second))
+
+
+@pytest.mark.parametrize("name", ["fdatasync", "fsync"])
+def test_an_image_with_a_failed_disk_write_is_not_installed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """The kernel reports a failed write only once. The last sync of the file succeeds all the same."""
+
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            directory = tmp_path / "images"
+            directory.mkdir()
+            snapshots = SnapshotReceiver(asyncio.get_running_loop(), directory, driver.install_snapshot)
+            frames = Frames((b"a" * 100, b"b" * 100), driver.membership, [])
+            hello = Hello(SNAPSHOT, driver.membership.cluster_id, 2, 1)
+            failures = [OSError(errno.EIO, "Input/output error")]
+            real: Callable[[int], None] = getattr(os, name)
+
+            def sync(descriptor: int) -> None:
+                if failures and Path(f"/proc/self/fd/{descriptor}").readlink().suffix == ".part":
+                    raise failures.pop()
+                real(descriptor)
+
+            with monkeypatch.context() as patch:
+                patch.setattr(snapshot_transfer, "SYNC_BYTES", 50)
+                patch.setattr(os, name, sync)
+                with pytest.raises(OSError, match=r"No such file|Input/output"):
+                    await asyncio.to_thread(snapshots._receive_image, cast("Any", frames), hello)
+            assert not failures
+            assert not list(directory.iterdir())
+            assert all(isinstance(message, SnapshotAck) and message.offset < 200 for message in frames.sent)
+
+    run(scenario())
+
+
+def pinned(directory: Path, progress: dict[int, Progress], indexes: dict[int, int]) -> SnapshotSender:
+    """A sender with pins at `indexes` since the time 0, in a log that ends at 30."""
+    core, members = SimpleNamespace(progress=lambda: progress), KnownMembers(Membership(7, 0, ConfState(), {}))
+    replica = Replica(9, 1, 0, core, members, NoNetwork(), Times(0.1, 1.0), lambda: None)
+    sender = SnapshotSender(None, replica, None, None, directory)
+    sender._pins = {member_id: Pin(index, 30, PIN_PATIENCE_S) for member_id, index in indexes.items()}
+    return sender
+
+
+def test_a_pin_follows_its_member_and_ends_when_it_has_caught_up(tmp_path: Path) -> None:
+    follower = Progress(1)
+    sender = pinned(tmp_path, {5: follower}, {5: 10})
+    held = []
+    for follower.match_index in (0, 10, 20, 29, 30):
+        sender.tick(1.0)
+        held.append(sender.held_index())
+    assert [10, 10, 20, 29, None] == held
+
+
+def test_the_pin_of_a_member_without_progress_is_dropped(tmp_path: Path) -> None:
+    follower = Progress(1)
+    sender = pinned(tmp_path, {5: follower}, {5: 10})
+    sender.tick(PIN_PATIENCE_S)
+    follower.match_index = 20
+    sender.tick(PIN_PATIENCE_S)
+    sender.tick(2 * PIN_PATIENCE_S)
+    assert sender.held_index() == 20
+    sender.tick(2 * PIN_PATIENCE_S + 0.1)
+    assert sender.held_index() is None
+
+
+def test_pins_end_with_their_members_and_with_the_leadership(tmp_path: Path) -> None:
+    progress = {6: Progress(1)}
+    sender = pinned(tmp_path, progress, {5: 10, 6: 12})
+    sender.tick(1.0)
+    assert sender.held_index() == 12
+    progress.clear()
+    sender.tick(1.0)
+    assert sender.held_index() is None
