@@ -1,27 +1,22 @@
-"""etcdctl's command line syntax, built on click.
-
-Flags stand before or after the command. A command may be shortened to any unambiguous prefix. A boolean flag
-takes a value only after `=`. Command modules are imported when their command runs.
-"""
+"""The kinds of commands of `quoratectl` and `quorateutl`. Those of `quoratectl` are imported when they run."""
 
 from __future__ import annotations
 
 import importlib
-import re
+import sys
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import click
 
-from quorate.ctl import go_text
 from quorate.ctl.failures import Failure
-from quorate.ctl.flags import GLOBAL, Switch, flags_behind, switched_off
+from quorate.ctl.flags import FILE_GLOBAL, GLOBAL
 from quorate.ctl.settings import Settings
-from quorate.node.settings.spelling import DASHES, meant
+from quorate.node.settings import cobra
+from quorate.node.settings.spelling import meant
 
 PROGRAM: Final = "quoratectl"
-SHORT_WITH_VALUE: Final = re.compile(r"-[a-zA-Z]=.")
-HELP: Final = {"help_option_names": ["-h", "--help"]}
 OF_V2: Final = {  # commands of etcdctl for the v2 API, and of other programs -> today's
     "backup": "snapshot save",
     "cluster-health": "endpoint health --cluster",
@@ -36,7 +31,7 @@ OF_V2: Final = {  # commands of etcdctl for the v2 API, and of other programs ->
 }
 
 
-class _Explained(click.Command):
+class _Explained(cobra.Command):
     """Help without the twenty global flags, which `options` lists."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -58,14 +53,11 @@ class Command(_Explained):
 
     def __init__(self, name: str, usage: str, parameters: Sequence[click.Parameter], **rest: Any) -> None:
         words = click.Argument(["words"], nargs=-1, type=click.UNPROCESSED)
-        super().__init__(name, params=[*parameters, *GLOBAL, words], context_settings=HELP, **rest)
+        super().__init__(name, params=[*parameters, *GLOBAL, words], **rest)
         self._usage = usage
 
     def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
         return ["[flags]", self._usage] if self._usage else ["[flags]"]
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, _switches_spelled_out(self, args))
 
     def read(self, tokens: Sequence[str]) -> dict[str, Any]:
         """Parse flags and words without running anything."""
@@ -82,7 +74,7 @@ def command(
 
     def wrap(function: Callable[..., None]) -> Command:
         def callback(words: tuple[str, ...], **flags: Any) -> None:
-            function(Settings.gather(click.get_current_context().ensure_object(dict)), words, **flags)
+            function(Settings.gather(click.get_current_context().find_root().ensure_object(dict)), words, **flags)
 
         kind = _DashKeeper if keeps_dashes else Command
         shown = name or function.__name__.strip("_").replace("_", "-")
@@ -101,35 +93,21 @@ class _DashKeeper(Command):
         return rest
 
 
-class Group(_Explained, click.Group):
-    """A group of commands, found by any unambiguous prefix. Commands that etcdctl lacks (`own`) never make a prefix of
-    etcdctl's commands ambiguous.
-    """
-
-    own: frozenset[str] = frozenset()
+class Group(_Explained, cobra.Group):
+    """A group of commands with the global flags."""
 
     def __init__(self, *args: Any, **rest: Any) -> None:
-        super().__init__(*args, context_settings=HELP, **rest)
+        super().__init__(*args, **rest)
         self.params = [*self.params, *GLOBAL]
 
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, _switches_spelled_out(self, flags_behind(self, ctx, args)))
-
-    def resolve_command(
-        self, ctx: click.Context, args: list[str]
-    ) -> tuple[str | None, click.Command | None, list[str]]:
-        matches = [name for name in self.list_commands(ctx) if name.startswith(args[0])]
-        if len(matches) > 1:
-            matches = [name for name in matches if name not in self.own or name == args[0]]
-        chosen = args[0] if args[0] in matches else matches[0] if len(matches) == 1 else None
-        found = self.get_command(ctx, chosen) if chosen else None
-        if found is None:
-            path = ctx.command_path
-            of_v2 = "" if ctx.parent else OF_V2.get(args[0], "")
-            similar = of_v2 or meant(args[0], self.list_commands(ctx))
+    def full_name(self, ctx: click.Context, word: str) -> str:
+        """Failure with a suggestion if there is no such command."""
+        name, known, path = super().full_name(ctx, word), self.list_commands(ctx), ctx.command_path
+        if name not in known:
+            similar = ("" if ctx.parent else OF_V2.get(word, "")) or meant(word, known)
             hint = similar and f"\nDid you mean '{path} {similar}'?"
-            raise Failure(f'unknown command "{args[0]}" for "{path}"{hint}\nRun \'{path} --help\' for usage.')
-        return found.name, found, args[1:]
+            raise Failure(f'unknown command "{word}" for "{path}"{hint}\nRun \'{path} --help\' for usage.')
+        return name
 
 
 class LazyGroup(Group):
@@ -156,25 +134,31 @@ class LazyGroup(Group):
                 formatter.write_dl([(name, about) for name, (_place, about) in commands.items()], col_max=14)
 
 
-def _switches_spelled_out(owner: click.Command, args: list[str]) -> list[str]:
-    """Rewrite `--x=true` and `--x=false` of boolean flags, `-x=value` and `-long` in click's syntax."""
-    switches = {max(one.opts, key=len) for one in owner.params if isinstance(one, Switch)}
-    options = {name for one in owner.params if isinstance(one, click.Option) for name in one.opts}
-    spelled: list[str] = []
-    for position, word in enumerate(args):
-        if word == "--":
-            return spelled + args[position:]
-        name, equals, value = word.partition("=")
-        if word[:1] in DASHES and f"--{name.lstrip(DASHES)}" in options:
-            raise Failure(f'"{word}" begins with a typographic dash; write --{word.lstrip(DASHES)}')
-        if f"-{name}" in options and len(name) > 2:  # -prefix, as programs with Go's own flags take it
-            word, name = f"-{word}", f"-{name}"
-        if equals and name in switches:
-            try:
-                word = name if go_text.parse_bool(value) else switched_off(name)
-            except ValueError as error:
-                raise Failure(f'invalid argument "{value}" for "{name}" flag: {error}') from None
-        if SHORT_WITH_VALUE.match(word):
-            word = word[:2] + word[3:]
-        spelled.append(word)
-    return spelled
+class FileCommand(cobra.Command):
+    """A command of `quorateutl`, with its global flags."""
+
+    def __init__(self, *names: Any, **rest: Any) -> None:
+        super().__init__(*names, **rest)
+        self.params += FILE_GLOBAL
+
+
+class FileGroup(FileCommand, cobra.Group):
+    """A group of such commands."""
+
+    command_class = FileCommand
+
+
+def version_text(program: str, etcd_name: str) -> str:
+    """The program's version. Started under etcd's name, it reports etcd's version, which scripts compare."""
+    from importlib import metadata  # slow to import
+
+    from quorate.wire.versions import API_VERSION, ETCD_VERSION
+
+    if Path(sys.argv[0]).name == etcd_name:
+        program, version = etcd_name, ETCD_VERSION
+    else:
+        try:
+            version = metadata.version("quorate")
+        except metadata.PackageNotFoundError:
+            version = "unknown"
+    return f"{program} version: {version}\nAPI version: {API_VERSION}"

@@ -4,8 +4,7 @@ from typing import Final
 
 import click
 
-from quorate.ctl.commands import PROGRAM, Group, command
-from quorate.ctl.file_commands import FileCommand
+from quorate.ctl.commands import PROGRAM, FileCommand, Group, command
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
 

@@ -30,15 +30,6 @@ def parse_int(text: str, base: int = 10, bits: int = 64, signed: bool = True) ->
     return number
 
 
-def parse_bool(text: str) -> bool:
-    """strconv.ParseBool; ValueError with Go's text."""
-    if text in ("1", "t", "T", "TRUE", "true", "True"):
-        return True
-    if text in ("0", "f", "F", "FALSE", "false", "False"):
-        return False
-    raise ValueError(f'strconv.ParseBool: parsing "{text}": invalid syntax')
-
-
 def parse_duration(text: str) -> float:
     """Parse a duration such as `1m30s` or `250ms` into seconds; ValueError with Go's text."""
     try:
@@ -49,26 +40,8 @@ def parse_duration(text: str) -> float:
 
 
 def duration(seconds: float) -> str:
-    """Format a duration as Go does: `1.5ms`, `2m0.25s`."""
-    nanoseconds = round(seconds * 1e9)
-    if nanoseconds == 0:
-        return "0s"
-    sign, nanoseconds = ("-", -nanoseconds) if nanoseconds < 0 else ("", nanoseconds)
-    if nanoseconds < 1_000_000_000:
-        unit, size = next(u for u in (("ns", 1), ("µs", 1000), ("ms", 1_000_000)) if nanoseconds < u[1] * 1000)
-        return f"{sign}{_decimal(nanoseconds, size)}{unit}"
-    minutes, rest = divmod(nanoseconds, 60_000_000_000)
-    hours, minutes = divmod(minutes, 60)
-    shown = f"{_decimal(rest, 1_000_000_000)}s"
-    if hours:
-        return f"{sign}{hours}h{minutes}m{shown}"
-    return f"{sign}{minutes}m{shown}" if minutes else sign + shown
-
-
-def _decimal(number: int, size: int) -> str:
-    whole, part = divmod(number, size)
-    digits = str(part).rjust(len(str(size)) - 1, "0").rstrip("0") if part else ""
-    return f"{whole}.{digits}" if digits else str(whole)
+    """Format seconds as Go prints a duration."""
+    return go_values.duration_text(seconds * 1000)
 
 
 def human_bytes(size: int) -> str:

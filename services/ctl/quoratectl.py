@@ -12,6 +12,7 @@ from quorate.ctl import failures, go_text
 from quorate.ctl.commands import PROGRAM, LazyGroup
 from quorate.ctl.failures import Failure
 from quorate.node.process.default_signals import end_on_signals
+from quorate.node.settings.cobra import BadWord
 from quorate.node.settings.spelling import meant
 
 SECTIONS: Final = {  # heading of the help -> command -> (its place, one line of help)
@@ -55,10 +56,10 @@ SECTIONS: Final = {  # heading of the help -> command -> (its place, one line of
     "Utility commands": {
         "check": ("quorate.ctl.admin.check:check", "Checking the performance and memory usage of a cluster"),
         "completion": ("quorate.ctl.completion:completion", "Writes a script that completes commands in a shell"),
-        "help": ("quorate.ctl.admin.options:help_", "Explains a command"),
+        "help": ("quorate.ctl.admin.about:help_", "Explains a command"),
         "make-mirror": ("quorate.ctl.keys.mirror:make_mirror", "Copies keys to another cluster and keeps up with them"),
-        "options": ("quorate.ctl.admin.options:options", "Lists the global flags"),
-        "version": ("quorate.ctl.admin.version:version", "Prints the version of quoratectl"),
+        "options": ("quorate.ctl.admin.about:options", "Lists the global flags"),
+        "version": ("quorate.ctl.admin.about:version", "Prints the version of quoratectl"),
     },
 }
 COMMANDS: Final = {name: place for section in SECTIONS.values() for name, place in section.items()}
@@ -83,7 +84,7 @@ def run(arguments: list[str]) -> int:
         return report(failures.bad_arguments(f"{go_text.quote(os.fsencode(wrong.object))} is not valid UTF-8"))
     except click.ClickException as wrong:
         print(f"Error: {_pflag_words(wrong)}", file=sys.stderr)
-        if isinstance(wrong, click.UsageError) and wrong.ctx is not None:
+        if isinstance(wrong, click.UsageError) and not isinstance(wrong, BadWord) and wrong.ctx is not None:
             print(f"Run '{wrong.ctx.command_path} --help' for usage.", file=sys.stderr)
         return failures.ERROR
     return status if isinstance(status, int) else 0

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import click
 
+from quorate.ctl.commands import FileGroup
 from quorate.ctl.completion import offline_completion
-from quorate.ctl.file_commands import FileGroup, help_command
 from quorate.ctl.files.backup import hashkv, snapshot, version
 from quorate.ctl.files.certificates import cert
 from quorate.ctl.files.offline import defrag, migrate
 from quorate.ctl.importer.command import import_command
+from quorate.node.settings.cobra import help_of
 
 
 @click.group(cls=FileGroup)
@@ -17,15 +18,15 @@ def main() -> None:
     """Administrative commands that work on files, and the way from another cluster into this one."""
 
 
-main.add_command(cert)
-main.add_command(offline_completion)
-main.add_command(defrag)
-main.add_command(hashkv)
-main.add_command(help_command)
-main.add_command(import_command)
-main.add_command(migrate)
-main.add_command(snapshot)
-main.add_command(version)
+@main.command("help", short_help="Explain a command.")
+@click.argument("words", nargs=-1)
+def help_command(words: tuple[str, ...]) -> None:
+    """Explain a command; without one, list them all."""
+    click.echo(help_of(words))
+
+
+for command in (cert, offline_completion, defrag, hashkv, import_command, migrate, snapshot, version):
+    main.add_command(command)
 
 if __name__ == "__main__":
     main()

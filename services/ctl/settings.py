@@ -8,11 +8,13 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from quorate.ctl import failures, go_text
 from quorate.ctl.failures import BAD_ARGUMENTS, Failure
 from quorate.ctl.flags import GLOBAL_NAMES, Given
+from quorate.node.settings.go_values import parse_bool
 from quorate.node.settings.spelling import without_quotes
 
 if TYPE_CHECKING:
@@ -34,6 +36,13 @@ SWITCHES: Final = frozenset({"hex", "insecure_transport", "insecure_skip_tls_ver
 NUMBERS: Final = frozenset({"max_request_bytes", "max_recv_bytes"})
 SECRETS: Final = frozenset({"user", "password", "auth_jwt_token"})  # may contain anything
 HIDDEN: Final = "***"
+PRINTERS: Final = {  # format -> module and class; only the selected one is imported
+    "simple": ("simple", "Simple"),
+    "json": ("go_json", "Json"),
+    "fields": ("fields", "Fields"),
+    "table": ("table", "Table"),
+    "protobuf": ("printers", "Protobuf"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,17 +106,24 @@ class Settings:
 
     def printer(self) -> Printer:
         """The printer of the selected format."""
-        from quorate.ctl.output.formats import choose
-
-        return choose(self.write_out, self.hex)
+        if self.write_out not in PRINTERS:
+            raise Failure("unsupported output format", failures.BAD_FEATURE)
+        module, name = PRINTERS[self.write_out]
+        printer: Printer = getattr(import_module(f"quorate.ctl.output.{module}"), name)(self.hex)
+        return printer
 
     def all_endpoints(self) -> Sequence[str]:
         """The endpoints, from DNS if a domain is set."""
         if not self.discovery_srv:
             return self.endpoints
-        from quorate.ctl.discovery import discovered
+        from quorate.node import srv
 
-        return discovered(self.discovery_srv, self.discovery_srv_name, self.insecure_discovery)
+        suffix = self.discovery_srv_name
+        try:
+            return [target.url for target in srv.clients(self.discovery_srv, suffix, insecure=self.insecure_discovery)]
+        except srv.NoRecords as reason:
+            text = f"error querying DNS SRV records for _{srv.CLIENTS}{suffix and f'-{suffix}'}: {reason}"
+            raise Failure(text, failures.BAD_CONNECTION) from None
 
     def tls(self) -> TlsFiles | None:
         """The TLS files; None if only https endpoints use TLS."""
@@ -254,7 +270,7 @@ def _parsed(name: str, value: str) -> object:
         if name in DURATIONS:
             return go_text.parse_duration(value)
         if name in SWITCHES:
-            return go_text.parse_bool(value)
+            return parse_bool(value)
         if name in NUMBERS:
             return go_text.parse_int(value, 0, signed=False)
     except ValueError as error:

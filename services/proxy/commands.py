@@ -6,6 +6,7 @@ import os
 import ssl
 import sys
 from collections.abc import Coroutine
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,32 +16,38 @@ from quorate.client.endpoints import RECEIVE_BYTES_MAX, ChannelOptions
 from quorate.client.errors import EtcdError
 from quorate.client.tls import TlsFiles as DialFiles
 from quorate.node import logs
+from quorate.node.settings import cobra, flags, go_values
 from quorate.node.settings.cipher_suites import CIPHER_SUITES
-from quorate.node.settings.command_words import command_first
-from quorate.node.settings.config import Config
+from quorate.node.settings.config import WORDS, Config
 from quorate.node.tls.contexts import VERSIONS
 from quorate.node.tls.policy import TlsFiles
 from quorate.proxy import gateway, grpc_proxy
 from quorate.proxy.endpoints import BadEndpoint
 from quorate.proxy.gateway import Gateway
 from quorate.proxy.grpc_proxy import GrpcProxy
-from quorate.proxy.options import DISCOVERY, duration, every, number, switch, text, words
 from quorate.proxy.registration import Registration
 
 KEEPALIVE_NEVER_S: Final = 2_147_483  # the longest interval that gRPC accepts
-NAMES: Final = {"help_option_names": ["-h", "--help"]}
+DURATION: Final = cobra.Value("duration", go_values.duration_ms)  # in whole milliseconds
+BOOLEAN: Final = cobra.Value("boolean", go_values.read_bool)
+LIST: Final = cobra.Value("list", partial(flags.read_value, WORDS))
 
 
-class _Group(click.Group):
-    """A group whose command's flags may stand before that command."""
-
-    group_class = type
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, command_first(args, self.commands.__contains__, NAMES["help_option_names"], ()))
+def _flag(name: str, default: str | int, text: str, kind: cobra.Value | None = None) -> click.Option:
+    """A flag of this kind, or of the type of its default. A boolean flag without a value means true."""
+    if default is False:
+        return click.Option([name], default="false", type=BOOLEAN, is_flag=False, flag_value="true", help=text)
+    return click.Option([name], default=default, type=kind, show_default=default != "" or kind is not None, help=text)
 
 
-@click.group(cls=_Group, context_settings=NAMES)
+DISCOVERY: Final = (
+    _flag("--discovery-srv", "", "Domain whose SRV records name the endpoints."),
+    _flag("--discovery-srv-name", "", "Service name in the SRV records."),
+    _flag("--insecure-discovery", False, "Take endpoints from SRV records without verifying their certificates."),
+)
+
+
+@click.group(cls=cobra.Group)
 def cli() -> None:
     """Run a proxy between clients and a cluster."""
 
@@ -50,12 +57,16 @@ def gateway_group() -> None:
     """Forward TCP connections."""
 
 
-@gateway_group.command("start")
-@words("--endpoints", "127.0.0.1:2379", "Addresses to forward connections to.")
-@DISCOVERY
-@text("--listen-addr", "127.0.0.1:23790", "Address to listen on.")
-@duration("--retry-delay", "1m0s", "Time between two probes of an address that does not answer.")
-@text("--trusted-ca-file", "", "CA of the certificates of discovered endpoints.")
+GATEWAY: Final = (
+    _flag("--endpoints", "127.0.0.1:2379", "Addresses to forward connections to.", LIST),
+    *DISCOVERY,
+    _flag("--listen-addr", "127.0.0.1:23790", "Address to listen on."),
+    _flag("--retry-delay", "1m0s", "Time between two probes of an address that does not answer.", DURATION),
+    _flag("--trusted-ca-file", "", "CA of the certificates of discovered endpoints."),
+)
+
+
+@gateway_group.command("start", params=[*GATEWAY])
 def start_gateway(endpoints: list[str], retry_delay: int, **rest: Any) -> None:
     """Forward connections to addresses that answer."""
     settings = Gateway(endpoints=tuple(endpoints), retry_s=max(retry_delay, 1) / 1000, **rest)
@@ -67,54 +78,55 @@ def grpc_proxy_group() -> None:
     """Forward gRPC calls."""
 
 
-LISTENING: Final = every(
-    text("--listen-addr", "127.0.0.1:23790", "Address to listen on."),
-    text("--metrics-addr", "", "Further address, http:// or https://, for /metrics and /health."),
-    text("--cert-file", "", "Certificate shown to clients."),
-    text("--key-file", "", "Key of that certificate."),
-    text("--trusted-ca-file", "", "CA that client certificates are verified with."),
-    text("--client-crl-file", "", "Revoked client certificates."),
-    switch("--auto-tls", "Serve clients with a certificate made at the start."),
-    words("--listen-cipher-suites", "", "TLS cipher suites by their IANA names."),
-    text("--tls-min-version", "TLS1.2", "Lowest TLS version, TLS1.2 or TLS1.3."),
-    text("--tls-max-version", "", "Highest TLS version, TLS1.2 or TLS1.3."),
-    number("--self-signed-cert-validity", 1, "Years for which the certificate of --auto-tls is valid."),
-    text("--data-dir", "default.proxy", "Directory of the certificate of --auto-tls."),
-    number("--max-concurrent-streams", 2**32 - 1, "Streams a client may have open on one connection."),
-    duration("--grpc-keepalive-min-time", "5s", "Shortest time between two pings of a client."),
-    duration("--grpc-keepalive-interval", "2h0m0s", "Silence after which a client connection is probed."),
-    duration("--grpc-keepalive-timeout", "20s", "Time for the answer to a probe."),
+LISTENING: Final = (
+    _flag("--listen-addr", "127.0.0.1:23790", "Address to listen on."),
+    _flag("--metrics-addr", "", "Further address, http:// or https://, for /metrics and /health."),
+    _flag("--cert-file", "", "Certificate shown to clients."),
+    _flag("--key-file", "", "Key of that certificate."),
+    _flag("--trusted-ca-file", "", "CA that client certificates are verified with."),
+    _flag("--client-crl-file", "", "Revoked client certificates."),
+    _flag("--auto-tls", False, "Serve clients with a certificate made at the start."),
+    _flag("--listen-cipher-suites", "", "TLS cipher suites by their IANA names.", LIST),
+    _flag("--tls-min-version", "TLS1.2", "Lowest TLS version, TLS1.2 or TLS1.3."),
+    _flag("--tls-max-version", "", "Highest TLS version, TLS1.2 or TLS1.3."),
+    _flag("--self-signed-cert-validity", 1, "Years for which the certificate of --auto-tls is valid."),
+    _flag("--data-dir", "default.proxy", "Directory of the certificate of --auto-tls."),
+    _flag("--max-concurrent-streams", 2**32 - 1, "Streams a client may have open on one connection."),
+    _flag("--grpc-keepalive-min-time", "5s", "Shortest time between two pings of a client.", DURATION),
+    _flag("--grpc-keepalive-interval", "2h0m0s", "Silence after which a client connection is probed.", DURATION),
+    _flag("--grpc-keepalive-timeout", "20s", "Time for the answer to a probe.", DURATION),
 )
-DIALLING: Final = every(
-    words("--endpoints", "127.0.0.1:2379", "Client addresses of the members."),
-    duration("--endpoints-auto-sync-interval", "0s", "Interval for updating the members' addresses; 0: never."),
-    DISCOVERY,
-    text("--cert", "", "Certificate shown to the members; without a common name."),
-    text("--key", "", "Key of that certificate."),
-    text("--cacert", "", "CA of the members' certificates."),
-    switch("--insecure-skip-tls-verify", "Do not verify the members' certificates."),
-    number("--max-send-bytes", 1_572_864, "Largest message sent to a member."),
-    number("--max-recv-bytes", RECEIVE_BYTES_MAX, "Largest message accepted from a member."),
-    duration("--dial-keepalive-time", "0s", "Silence after which a member's connection is probed; 0: never."),
-    duration("--dial-keepalive-timeout", "20s", "Time for the answer to such a probe."),
-    switch("--permit-without-stream", "Probe also while there is no call."),
+DIALLING: Final = (
+    _flag("--endpoints", "127.0.0.1:2379", "Client addresses of the members.", LIST),
+    _flag("--endpoints-auto-sync-interval", "0s", "Interval for updating the members' addresses; 0: never.", DURATION),
+    *DISCOVERY,
+    _flag("--cert", "", "Certificate shown to the members; without a common name."),
+    _flag("--key", "", "Key of that certificate."),
+    _flag("--cacert", "", "CA of the members' certificates."),
+    _flag("--insecure-skip-tls-verify", False, "Do not verify the members' certificates."),
+    _flag("--max-send-bytes", 1_572_864, "Largest message sent to a member."),
+    _flag("--max-recv-bytes", RECEIVE_BYTES_MAX, "Largest message accepted from a member."),
+    _flag("--dial-keepalive-time", "0s", "Silence after which a member's connection is probed; 0: never.", DURATION),
+    _flag("--dial-keepalive-timeout", "20s", "Time for the answer to such a probe.", DURATION),
+    _flag("--permit-without-stream", False, "Probe also while there is no call."),
 )
-IDENTITY: Final = every(
-    text("--namespace", "", "Prefix added to every key of every client."),
-    text("--advertise-client-url", "127.0.0.1:23790", "Address told to clients and registered."),
-    text("--resolver-prefix", "", "Prefix of the keys under which proxies register."),
-    number("--resolver-ttl", 0, "Seconds until the registration of a stopped proxy expires."),
-    switch("--enable-pprof", "Serve profiles of the proxy below /debug/pprof/."),
-    switch("--debug", "Log more."),
-    switch("--experimental-enable-grpc-logging", "The same."),
-    switch("--experimental-serializable-ordering", "Never answer a serializable read with an older state than before."),
+IDENTITY: Final = (
+    _flag("--namespace", "", "Prefix added to every key of every client."),
+    _flag("--advertise-client-url", "127.0.0.1:23790", "Address told to clients and registered."),
+    _flag("--resolver-prefix", "", "Prefix of the keys under which proxies register."),
+    _flag("--resolver-ttl", 0, "Seconds until the registration of a stopped proxy expires."),
+    _flag("--enable-pprof", False, "Serve profiles of the proxy below /debug/pprof/."),
+    _flag("--debug", False, "Log more."),
+    _flag("--experimental-enable-grpc-logging", False, "The same."),
+    _flag(
+        "--experimental-serializable-ordering",
+        False,
+        "Never answer a serializable read with an older state than before.",
+    ),
 )
 
 
-@grpc_proxy_group.command("start")
-@LISTENING
-@DIALLING
-@IDENTITY
+@grpc_proxy_group.command("start", params=[*LISTENING, *DIALLING, *IDENTITY])
 def start_grpc_proxy(**given: Any) -> None:
     """Forward calls to members that answer."""
     try:

@@ -108,7 +108,13 @@ def _command(content: bytes) -> None:
 
 def _numbers(content: bytes) -> None:
     text = content.decode(errors="replace")
-    for read in (go_text.parse_int, go_text.parse_bool, go_text.parse_duration, go_values.duration_ms, flags.read_urls):
+    for read in (
+        go_text.parse_int,
+        go_values.parse_bool,
+        go_text.parse_duration,
+        go_values.duration_ms,
+        flags.read_urls,
+    ):
         with suppress(ValueError):
             read(text)
     go_text.quote(content)

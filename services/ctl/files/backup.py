@@ -15,12 +15,11 @@ from typing import Any, Final, TypeVar
 import click
 
 from quorate.ctl import go_text
-from quorate.ctl.file_commands import FileCommand, FileGroup
+from quorate.ctl.commands import FileCommand, FileGroup, version_text
 from quorate.ctl.files import etcd_file, first_page
 from quorate.ctl.files.bbolt import BboltError, BboltFile
 from quorate.ctl.files.restore import Wishes, restore
 from quorate.ctl.output.table import box
-from quorate.ctl.version_text import version_text
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config

@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from quorate.ctl.file_commands import FileGroup
+from quorate.ctl.commands import FileGroup
 from quorate.ctl.files import cfssl
 from quorate.node.tls import certificates, pem
 from quorate.node.tls.certificates import Issued, Purpose, Subject

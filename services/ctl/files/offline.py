@@ -15,7 +15,7 @@ from typing import Final
 import click
 
 from quorate.ctl import go_text
-from quorate.ctl.file_commands import FileCommand
+from quorate.ctl.commands import FileCommand
 from quorate.ctl.files import etcd_file
 from quorate.ctl.files.backup import say
 from quorate.node.launcher import ownership, run_directory

@@ -9,8 +9,8 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from quorate.ctl.commands import FileCommand
 from quorate.ctl.failures import Failure
-from quorate.ctl.file_commands import FileCommand
 from quorate.ctl.settings import Settings, complete, credentials
 
 CALL_S: Final = 30.0  # for one answer of either cluster, including retries

@@ -28,9 +28,6 @@ class Fields(Printer):
 
     name = "fields"
 
-    def __init__(self, hex_wanted: bool) -> None:
-        self._hex = hex_wanted
-
     def _id(self, name: str, identity: int) -> None:
         _field(name, f"{identity:x}" if self._hex else identity)
 

@@ -57,9 +57,6 @@ class Json(Printer):
 
     name = "json"
 
-    def __init__(self, hex_wanted: bool) -> None:
-        self._hex = hex_wanted
-
     def answer(self, message: Message) -> None:
         line(dump(plain(message)))
 

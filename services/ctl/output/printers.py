@@ -62,6 +62,9 @@ class Printer:
     name = ""
     is_simple = False
 
+    def __init__(self, hex_wanted: bool) -> None:
+        self._hex = hex_wanted
+
     def unsupported(self) -> Failure:
         """The error of a format that does not support an answer."""
         return Failure(f"{self.name} not supported as output format", BAD_FEATURE)

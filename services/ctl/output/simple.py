@@ -21,6 +21,7 @@ class Simple(Printer):
     is_simple = True
 
     def __init__(self, hex_wanted: bool, values_only: bool = False) -> None:
+        super().__init__(hex_wanted)
         self._shown = go_text.shown_as(hex_wanted)
         self._values_only = values_only
 

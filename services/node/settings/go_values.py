@@ -28,6 +28,15 @@ def read_bool(text: str) -> bool:
     return word in TRUE
 
 
+def parse_bool(text: str) -> bool:
+    """strconv.ParseBool; ValueError with Go's text."""
+    if text in ("1", "t", "T", "TRUE", "true", "True"):
+        return True
+    if text in ("0", "f", "F", "FALSE", "false", "False"):
+        return False
+    raise ValueError(f'strconv.ParseBool: parsing "{text}": invalid syntax')
+
+
 def read_int(text: str) -> int:
     """Read a number as strconv.ParseInt does with base 0, where a leading zero means octal."""
     try:
@@ -71,10 +80,24 @@ def duration_ms(text: str) -> int:
     return math.ceil(duration_ns(text) / 1e6)
 
 
-def duration_text(milliseconds: int) -> str:
-    """Format milliseconds as Go prints a duration."""
-    if milliseconds % 1000:
-        return f"{milliseconds}ms" if milliseconds < 1000 else f"{milliseconds / 1000:g}s"
-    seconds = milliseconds // 1000
-    hours, minutes, seconds = seconds // 3600, seconds // 60 % 60, seconds % 60
-    return (f"{hours}h" if hours else "") + (f"{minutes}m" if hours or minutes else "") + f"{seconds}s"
+def duration_text(milliseconds: float) -> str:
+    """Format milliseconds as Go prints a duration: `1.5ms`, `2m0.25s`."""
+    nanoseconds = round(milliseconds * 1e6)
+    if nanoseconds == 0:
+        return "0s"
+    sign, nanoseconds = ("-", -nanoseconds) if nanoseconds < 0 else ("", nanoseconds)
+    if nanoseconds < 1_000_000_000:
+        unit, size = next(u for u in (("ns", 1), ("µs", 1000), ("ms", 1_000_000)) if nanoseconds < u[1] * 1000)
+        return f"{sign}{_decimal(nanoseconds, size)}{unit}"
+    minutes, rest = divmod(nanoseconds, 60_000_000_000)
+    hours, minutes = divmod(minutes, 60)
+    shown = f"{_decimal(rest, 1_000_000_000)}s"
+    if hours:
+        return f"{sign}{hours}h{minutes}m{shown}"
+    return f"{sign}{minutes}m{shown}" if minutes else sign + shown
+
+
+def _decimal(number: int, size: int) -> str:
+    whole, part = divmod(number, size)
+    digits = str(part).rjust(len(str(size)) - 1, "0").rstrip("0") if part else ""
+    return f"{whole}.{digits}" if digits else str(whole)
