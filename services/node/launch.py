@@ -27,7 +27,7 @@ from quorate.node.places import (
 from quorate.node.process.default_signals import end_on_signals
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import config as configuration
-from quorate.node.settings import flags, ignored, sources, usage, validation
+from quorate.node.settings import flags, sources, usage, validation
 from quorate.node.settings.config import Config, has_temporary_directory
 from quorate.wire.versions import release
 
@@ -126,7 +126,7 @@ def _settings(line: flags.CommandLine) -> Config:
     log.info("starting an etcd server", **flags.in_force(config))
     for note in found.notes:
         getattr(log, note.level)(note.message, **note.fields)
-    for warning in [*validation.warnings(config), *ignored.sentences(config)]:
+    for warning in [*validation.warnings(config), *validation.ignored_settings(config)]:
         log.warn(warning)
     for sentence, name, url in validation.ignored_certificates(config):
         log.warn(sentence, **{name: url})

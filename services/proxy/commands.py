@@ -17,8 +17,7 @@ from quorate.client.errors import EtcdError
 from quorate.client.tls import TlsFiles as DialFiles
 from quorate.node import logs
 from quorate.node.settings import cobra, flags, go_values
-from quorate.node.settings.cipher_suites import CIPHER_SUITES
-from quorate.node.settings.config import WORDS, Config
+from quorate.node.settings.config import CIPHER_SUITES, WORDS, Config
 from quorate.node.tls.contexts import VERSIONS
 from quorate.node.tls.policy import TlsFiles
 from quorate.proxy import gateway, grpc_proxy

@@ -13,8 +13,8 @@ import pytest
 from harness.nodes import servers
 from harness.programs import reference
 from quorate.ctl import quoratectl
-from quorate.ctl.keys import kv_requests
-from quorate.ctl.version_text import version_text
+from quorate.ctl.commands import version_text
+from quorate.ctl.keys import kv
 from tests.conformance import session
 from tests.conformance.conftest import etcd_or_skip
 from tests.conformance.sessions import ALL, GOLDEN
@@ -53,7 +53,7 @@ class InThisProcess(session.Session):
             patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin.encode())))
             patch.setattr(sys, "stdout", stdout)
             patch.setattr(sys, "stderr", stderr)
-            patch.setattr(kv_requests, "WARNING_S", 0.0)
+            patch.setattr(kv, "WARNING_S", 0.0)
             status = quoratectl.run(arguments)
         stdout.flush()
         self.last_output = out.getvalue().decode(errors="backslashreplace")

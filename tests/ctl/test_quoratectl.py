@@ -15,7 +15,7 @@ from harness.tls.authority import Authority
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.failures import Failure
 from quorate.ctl.importer.users_and_roles import read_passwords
-from quorate.ctl.keys.kv_requests import put_request
+from quorate.ctl.keys.kv import put_request
 from quorate.ctl.output.go_json import Json
 from quorate.ctl.settings import Settings, credentials
 from quorate.node.tls.certificates import Purpose, Subject

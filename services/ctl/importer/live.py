@@ -8,21 +8,28 @@ from __future__ import annotations
 import asyncio
 import secrets
 import signal
+import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from typing import Final
+
+import click
 
 from quorate.client import methods
 from quorate.client.errors import CompactedError
 from quorate.client.ranges import FROM_KEY
 from quorate.ctl.failures import Failure
 from quorate.ctl.files.backup import say
-from quorate.ctl.importer import progress, progress_mark, users_and_roles
+from quorate.ctl.importer import progress_mark, users_and_roles
 from quorate.ctl.importer.keys import FIRST_KEY, Keys
 from quorate.ctl.importer.leases import Leases
 from quorate.ctl.importer.progress_mark import Destination, Mark, Phase, Side, anew
 from quorate.ctl.settings import Settings, ask_password, sign_in
 from quorate.proto import rpc_pb2 as rpc
+
+REDRAW_S: Final = 0.2
+PROGRESS_LINE_S: Final = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +58,7 @@ class Import:
     async def run(self) -> None:
         """Run until the import is finished; Failure if one of the clusters rejects a request or does not answer."""
         await self._begin()
-        showing = asyncio.create_task(progress.show(self.keys))
+        showing = asyncio.create_task(_show_progress(self.keys))
         try:
             while not await self._import():
                 mark = anew(self.keys.mark, await self.keys.head())
@@ -171,3 +178,26 @@ async def run(source: Settings, destination: Settings, wishes: Wishes) -> None:
         await sign_in(reading.connection)
         await sign_in(writing.connection)
         await Import(Side("source", reading), Destination(writing), wishes).run()
+
+
+async def _show_progress(keys: Keys) -> None:
+    """Show the progress until cancelled: as a bar on a terminal, otherwise as a line at intervals."""
+    await (_show_bar(keys) if sys.stderr.isatty() else _log_progress(keys))
+
+
+async def _log_progress(keys: Keys) -> None:
+    while True:
+        await asyncio.sleep(PROGRESS_LINE_S)
+        mark = keys.mark
+        say("importing", phase=mark.phase, keys=mark.keys, left=keys.left, revision=mark.revision)
+
+
+async def _show_bar(keys: Keys) -> None:
+    with click.progressbar(length=1, show_pos=True, file=sys.stderr) as bar:
+        while True:
+            mark = keys.mark
+            bar.label = f"{mark.phase} revision {mark.revision}"
+            bar.length = mark.keys + keys.left if mark.phase is Phase.COPYING else mark.keys
+            bar.pos = mark.keys
+            bar.render_progress()
+            await asyncio.sleep(REDRAW_S)

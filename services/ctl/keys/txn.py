@@ -12,7 +12,7 @@ from quorate.ctl import go_text
 from quorate.ctl.commands import command
 from quorate.ctl.failures import INVALID_INPUT, Failure, bad_arguments
 from quorate.ctl.flags import Switch
-from quorate.ctl.keys import kv, kv_requests
+from quorate.ctl.keys import kv
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
@@ -113,11 +113,11 @@ def operation(text: str) -> RequestOp:
     try:
         match words[0]:
             case "put":
-                return RequestOp(request_put=kv_requests.put_request(**kv.put.read(words[1:])))
+                return RequestOp(request_put=kv.put_request(**kv.put.read(words[1:])))
             case "get":
-                return RequestOp(request_range=kv_requests.get_request(**kv.get.read(words[1:])))
+                return RequestOp(request_range=kv.get_request(**kv.get.read(words[1:])))
             case "del":
-                return RequestOp(request_delete_range=kv_requests.delete_request(**kv.delete.read(words[1:])))
+                return RequestOp(request_delete_range=kv.delete_request(**kv.delete.read(words[1:])))
             case _:
                 raise Failure(invalid, INVALID_INPUT)
     except click.ClickException as wrong:

@@ -12,8 +12,7 @@ from dataclasses import MISSING, Field, dataclass, field, fields, is_dataclass
 from typing import Any, Final, get_args, get_type_hints
 
 from quorate.node.settings import config, go_values, old_names
-from quorate.node.settings.cipher_suites import CIPHER_SUITES
-from quorate.node.settings.config import FLAG, TEXT, Bounds, Config, parse_members
+from quorate.node.settings.config import CIPHER_SUITES, FLAG, TEXT, Bounds, Config, parse_members
 from quorate.node.settings.spelling import DASHES, meant, without_quotes
 
 CHOICES: Final = {  # flag -> its allowed words, accepted in any letter case

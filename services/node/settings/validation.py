@@ -10,16 +10,30 @@ from typing import Final
 
 from quorate.node.listen_sockets import EVERYWHERE
 from quorate.node.logs import LEVELS, STREAMS
-from quorate.node.settings import flags
-from quorate.node.settings.cipher_suites import CIPHER_SUITES
-from quorate.node.settings.config import Config
-from quorate.node.settings.features import feature_states
+from quorate.node.settings import features, flags
+from quorate.node.settings.config import CIPHER_SUITES, Config
+from quorate.node.settings.features import FEATURE_GATES, feature_states
 from quorate.node.settings.go_values import duration_ns, duration_text
 
 ELECTION_TIMEOUT_MS_MAX: Final = 50_000
 WATCH_PROGRESS_MS_MIN: Final = 100
 REQUEST_BYTES_RECOMMENDED: Final = 10 * 1024 * 1024
 QUOTA_BYTES_RECOMMENDED: Final = 8 * 1024**3
+WITHOUT_EFFECT: Final = {  # attribute -> why changing it has no effect
+    "snapshot_count": "the log is cut by what storage has made durable",
+    "max_snapshots": "there is one database file and no snapshot files beside it",
+    "max_wals": "log files are dropped as soon as nobody needs them",
+    "backend_batch_interval": "rows are written as soon as there is time, within 50 ms",
+    "backend_batch_limit": "rows are written in slices that delay nobody",
+    "compaction_batch_limit": "rows are dropped in slices that delay nobody",
+    "compaction_sleep_interval": "rows are dropped whenever there is nothing else to do",
+    "backend_bbolt_freelist_type": "the database is SQLite",
+    "socket_reuse_address": "it is always set",
+    "downgrade_check_time": "a cluster cannot be downgraded",
+    "discovery_fallback": "there is no v2 proxy to fall back to; a member that finds no cluster ends, as with exit",
+    "v2_deprecation": "only --enable-v2 decides about the v2 API",
+    "logger": "zap's JSON lines are the only ones",
+}
 
 
 class Invalid(Exception):
@@ -317,3 +331,18 @@ CHECKS: Final[tuple[Callable[[Config], None], ...]] = (
     _words,
     _browsers,
 )
+
+
+def ignored_settings(config: Config) -> list[str]:
+    """A sentence for each setting that was changed but has no effect."""
+    found = [
+        f"--{flags.NAMES[attribute]} has no effect: {reason}"
+        for attribute, reason in WITHOUT_EFFECT.items()
+        if getattr(config, attribute) != flags.FLAGS[flags.NAMES[attribute]].default
+    ]
+    states = features.feature_states(config.feature_gates)
+    return found + [
+        f"--feature-gates={gate}={str(states[gate]).lower()} has no effect: {reason}"
+        for gate, reason in features.WITHOUT_EFFECT.items()
+        if states[gate] != FEATURE_GATES[gate]
+    ]

@@ -6,8 +6,7 @@ import ssl
 from pathlib import Path
 
 from quorate.node.settings import flags
-from quorate.node.settings.cipher_suites import CIPHER_SUITES
-from quorate.node.settings.config import Config
+from quorate.node.settings.config import CIPHER_SUITES, Config
 from quorate.node.tls.contexts import Locked, load_pair, trust
 from quorate.node.tls.failures import explain
 from quorate.node.tls.policy import TlsFiles, client_side, peer_side

@@ -22,7 +22,7 @@ from typing import Any, Final
 from weakref import ref
 
 from quorate.node import logs
-from quorate.node.settings.cipher_suites import CIPHER_SUITES
+from quorate.node.settings.config import CIPHER_SUITES
 from quorate.node.tls import pem
 from quorate.node.tls.failures import explain
 from quorate.node.tls.policy import TlsFiles

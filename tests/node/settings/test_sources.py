@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.node.settings import ignored, sources, validation
+from quorate.node.settings import sources, validation
 from quorate.node.settings.collected import Settings
 from quorate.node.settings.config import Config
 from quorate.node.settings.flags import parse_arguments
@@ -361,7 +361,7 @@ def test_the_sample_configuration_of_etcd_starts_a_node(tmp_path: Path, release:
     config = from_file(tmp_path, SAMPLES[release])
     validation.check(config)
     assert config.initial_members == {"default": ["http://localhost:2380"]}
-    no_fallback = [sentence for sentence in ignored.sentences(config) if "--discovery-fallback" in sentence]
+    no_fallback = [sentence for sentence in validation.ignored_settings(config) if "--discovery-fallback" in sentence]
     assert len(no_fallback) == 1
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.node.settings import ignored, validation
+from quorate.node.settings import validation
 from quorate.node.settings.config import Config
 from quorate.node.settings.validation import Invalid
 
@@ -187,7 +187,7 @@ def test_an_invalid_bcrypt_cost_is_replaced_by_the_default(given: int, used: int
     assert len(validation.warnings(config)) == (given != used)
 
 
-SERVICES = Path(ignored.__file__).parents[2]
+SERVICES = Path(validation.__file__).parents[2]
 READERS = [
     *(
         path
@@ -200,7 +200,7 @@ READERS = [
 
 @pytest.mark.parametrize("attribute", [setting.name for setting in fields(Config)])
 def test_each_setting_is_used_or_documented_as_without_effect(attribute: str) -> None:
-    if attribute in ignored.WITHOUT_EFFECT:
+    if attribute in validation.WITHOUT_EFFECT:
         return
     if attribute == "api_workers":  # read by the launcher
         return
@@ -217,8 +217,8 @@ def is_read(name: str) -> bool:
 
 
 def test_changed_setting_without_effect_is_named_with_its_reason() -> None:
-    assert ignored.sentences(Config()) == []
-    assert ignored.sentences(Config(max_wals=3)) == [
+    assert validation.ignored_settings(Config()) == []
+    assert validation.ignored_settings(Config(max_wals=3)) == [
         "--max-wals has no effect: log files are dropped as soon as nobody needs them"
     ]
 
