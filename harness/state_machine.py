@@ -19,7 +19,6 @@ from quorate.wire.messages import chunks_of
 try:
     from quorate.storage.db import schema
     from quorate.storage.machine.apply import Applier
-    from quorate.storage.machine.headers import Headers
     from quorate.storage.machine.state import State
 except ModuleNotFoundError:  # versions up to 0.2.0
     from quorate.storage import schema
@@ -38,13 +37,14 @@ def main(database: Path, cluster_version: str) -> None:
         for statement in getattr(schema, "RAISE", ()):
             state.database.later(statement)
         state.commit()
-        applier = Applier(state, Headers(), None)
+        applier = Applier(state) if hasattr(state, "headers") else Applier(state, Headers(), None)
         if hasattr(applier, "follow_cluster_version"):
             applier.follow_cluster_version(cluster_version)
         for index, payload in enumerate(payloads[first : first + REOPEN_ENTRIES], first + 1):
-            applier.index = state.database.marks.applied_index = index
+            applier.index = index  # later versions derive it
             for chunk in chunks_of(payload):
                 applier.chunk(chunk)
+            state.database.marks.applied_index = index
             state.commit()
             print(described(state))
         print("history", checksum(state, "history"))

@@ -6,9 +6,10 @@ import asyncio
 import contextlib
 import os
 import random
+import socket
 import ssl
 from collections.abc import Callable
-from functools import cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
@@ -36,7 +37,7 @@ from quorate.consensus.start.new_cluster import go_alone
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET
 from quorate.node.process import lifecycle, memory
-from quorate.node.process.late_import import LateImport
+from quorate.node.process.late_metrics import LateMetrics
 from quorate.node.process.lifecycle import OperatorError, StartAgain
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
@@ -54,8 +55,65 @@ log = logs.named()
 ALPN: Final = ["http/1.1", "h2"]  # members offer no protocol, gRPC clients only h2
 SEGMENT_VARIABLE: Final = "QUORATE_WAL_SEGMENT_BYTES"  # for tests on small disks
 TERMS_APART_MAX: Final = 1 << 20  # bounds the gap between two histories after --force-new-cluster
-IMPORT_POLL_S: Final = 0.1
 REMOVED_GRACE_S: Final = 1.0  # etcd stops a removed member one second later
+
+
+class Process:
+    """The member, its connections with peers, and its metrics."""
+
+    def __init__(
+        self,
+        config: Config,
+        start: Start,
+        endpoint: Endpoint,
+        settings: PeerSettings,
+        listeners: list[tuple[socket.socket, bool]],
+        expiry: Expiry | None,
+    ) -> None:
+        self._loop = loop = asyncio.get_running_loop()
+        self._expiry = expiry
+        self.removed = asyncio.Event()  # from the cluster
+        known = known_membership(start.meta.membership, start.wal.recovered, start.wal.last_index)
+        started = {member.id for member in known.members.values() if member.client_urls}
+        self._peers = Peers(loop, settings, known, started, lambda: self.member.driver, self.removed.set)
+        self.round_trips = RoundTrips(self._peers)
+        self._metrics = LateMetrics("quorate.consensus.metrics", self._collector, self._wake)
+        host = Host(self.removed.set, self._read_metrics, self._traffic)
+        rng = random.Random(start.meta.member_id ^ system.clock.time_ns())  # noqa: S311 - no secret
+        self.member: LocalMember = LocalMember(config, start, endpoint, self._peers, host, rng)
+        self._receiver = SnapshotReceiver(loop, config.database_path.parent, self._install)
+        clients = ClientCalls(config.run_path / CALLS_SOCKET)
+        handlers = Handlers(
+            self.member.inquiries.answer, self.member.replacing.answer, self._receiver.receive, clients.take
+        )
+        self._port = PeerPort(loop, settings, self._peers, self.member.driver, handlers, listeners)
+
+    def close(self) -> None:
+        """Stop the driver and close all connections with peers."""
+        self.member.driver.stop()
+        for part in (self.member.driver.snapshots, self._receiver, self._port, self._peers):
+            part.close()
+
+    def _install(self, message: InstallSnapshot, membership: Membership) -> None:
+        self.member.driver.install_snapshot(message, membership)
+        self.member.driver.turn()
+
+    def _traffic(self) -> str:
+        driver = self.member.driver
+        return traffic_json(self._peers, self.round_trips, driver.intake.received_appends, driver.wal.syncs)
+
+    def _read_metrics(self, reply: Callable[[bytes], None]) -> None:
+        self._metrics.request(reply)
+        self._metrics.answer()
+
+    def _wake(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has stopped meanwhile
+            self._loop.call_soon_threadsafe(self._metrics.answer)  # the next turn sends the answers
+
+    def _collector(self) -> Callable[[], bytes]:
+        from quorate.consensus.metrics import Metrics
+
+        return Metrics(self.member, self._peers, self._receiver, self.round_trips, self._expiry).render
 
 
 async def main(config: Config) -> None:
@@ -73,42 +131,18 @@ async def main(config: Config) -> None:
     start = await begun(config, client_context, stop)
     if start is None:
         return
-    snapshots_path = config.database_path.parent
-    bootstrap.prepare_directory(snapshots_path)
+    bootstrap.prepare_directory(config.database_path.parent)
     config.run_path.mkdir(mode=0o700, parents=True, exist_ok=True)
     endpoint = Endpoint(config.run_path, Address(Part.CONSENSUS))
-    rng = random.Random(start.meta.member_id ^ system.clock.time_ns())  # noqa: S311 - no secret
     settings = peer_settings(config, start, files, server_context, client_context)
-    removed = asyncio.Event()
-
-    def collector() -> Callable[[], bytes]:
-        from quorate.consensus.metrics import Metrics
-
-        return Metrics(member, peers, receiver, round_trips, expiry).render
-
-    def traffic() -> str:
-        return traffic_json(peers, round_trips, driver.intake.received_appends, start.wal.syncs)
-
-    def install(message: InstallSnapshot, membership: Membership) -> None:
-        driver.install_snapshot(message, membership)
-        driver.turn()
-
-    peers: Peers = Peers(loop, settings, start.meta.membership, started_members(start), lambda: driver, removed.set)
-    metrics = LateMetrics(collector, lambda: driver.schedule())
-    member: LocalMember = LocalMember(config, start, endpoint, peers, Host(removed.set, metrics.read, traffic), rng)
-    driver: Driver = member.driver
-    round_trips = RoundTrips(peers)
-    receiver = SnapshotReceiver(loop, snapshots_path, install)
-    clients = ClientCalls(config.run_path / CALLS_SOCKET)
-    handlers = Handlers(member.inquiries.answer, member.replacing.answer, receiver.receive, clients.take)
-    port = PeerPort(loop, settings, peers, driver, handlers, listeners)
-    driver.start(config.api_workers, hasten=start.is_new or config.initial_election_tick_advance)
+    process = Process(config, start, endpoint, settings, listeners, expiry)
+    process.member.driver.start(config.api_workers, hasten=start.is_new or config.initial_election_tick_advance)
     memory.release()
-    watching = [loop.create_task(round_trips.watch())]
+    watching = [loop.create_task(process.round_trips.watch())]
     if expiry is not None:
         watching.append(loop.create_task(expiry.watch()))
     try:
-        await ended(driver, stop, removed)
+        await ended(process.member.driver, stop, process.removed)
     except DamagedLog as damage:
         raise StartAgain(f"{damage}; starting again to recover from the others") from damage
     except NoSpace as reason:
@@ -116,35 +150,9 @@ async def main(config: Config) -> None:
     finally:
         for task in watching:
             task.cancel()
-        driver.stop()
-        for part in (driver.snapshots, receiver, port, peers, endpoint):
-            part.close()
+        process.close()
+        endpoint.close()
     start.wal.close()
-
-
-class LateMetrics:
-    """Answers requests for metrics. The first one starts the import of their library, which costs memory."""
-
-    def __init__(self, collector: Callable[[], Callable[[], bytes]], schedule: Callable[[], None]) -> None:
-        """`collector` is called once after the import. Its result renders the metrics in Prometheus' text format."""
-        self._collector = cache(collector)
-        self._schedule = schedule
-        self._import: LateImport | None = None
-
-    def read(self, answer: Callable[[bytes], None]) -> None:
-        """Pass the metrics to `answer`, now or after the import."""
-        self._import = self._import or LateImport("quorate.consensus.metrics")
-        if self._import.is_done:
-            answer(self._collector()())
-            self._schedule()
-        else:
-            asyncio.get_running_loop().call_later(IMPORT_POLL_S, self.read, answer)
-
-
-def started_members(start: Start) -> set[int]:
-    """The members that have published themselves, according to the whole log."""
-    known = known_membership(start.meta.membership, start.wal.recovered, start.wal.last_index)
-    return {member.id for member in known.members.values() if member.client_urls}
 
 
 async def begun(config: Config, client_context: Contexts, stop: asyncio.Event) -> Start | None:

@@ -21,7 +21,6 @@ from quorate.storage.db.database import DiskFull, room_for
 from quorate.storage.db.schema import DamagedDatabase, WrongFormat, means_damage
 from quorate.storage.machine.state import State
 from quorate.storage.service import Service
-from quorate.storage.settings import lease_ttl_min
 from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
@@ -107,9 +106,7 @@ def opened(config: Config, clock: Clock, log: Log) -> State:
         now = clock.monotonic()
         try:
             with room_for(config.database_path):
-                state = State(
-                    config.database_path, lease_ttl_min(config.election_timeout), config.auth_token_ttl * 1000, now
-                )
+                state = State.open(config, now)
         except DiskFull as finding:
             full_disk.found(now, str(finding))
             board.beat()

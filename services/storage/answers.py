@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from math import inf
 from typing import Final
 
 from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.machine.alarms import Space
 from quorate.storage.machine.headers import OutOfSpace, answered, failed
+from quorate.storage.read_requests import Answer, Compacting, Defragment
 from quorate.storage.reads.flows import PART_BYTES, Flow
-from quorate.storage.reads.questions import Answer, Compacting, Defragment
 from quorate.storage.reads.readers import Readers
 from quorate.storage.reads.scans import Body
 from quorate.storage.v2.waits import Waits
@@ -36,6 +38,7 @@ from quorate.wire.v2 import Wait
 EARLY_RESULTS_MAX: Final = 4096
 LATE_BACKLOG_BYTES: Final = 1024 * 1024  # of a channel; above this, further large answers wait
 
+ALARM_S_MAX: Final = 3.0  # the longest delay of a refusal that waits for its alarm
 NO_ROOM: Final = failed(errors.NO_SPACE)
 
 Place = tuple[Origin, int, int]  # origin, chunk number, position in the chunk
@@ -66,6 +69,7 @@ class Answers:
         self._defragmenting: list[Place] = []
         self._compacting: list[tuple[Place, int]] = []
         self._unalarmed: list[Place] = []
+        self._alarm_awaited_until = inf
 
     @property
     def is_late(self) -> bool:
@@ -133,8 +137,12 @@ class Answers:
         """Refusals for lack of space wait until the alarm is active."""
         return bool(self._unalarmed)
 
-    def alarmed(self) -> None:
-        """Send the refusals that waited for the alarm, because it is active or did not come in time."""
+    def refuse_when_alarmed(self, space: Space, now: float) -> None:
+        """Send the refusals for lack of space once the alarm is active, as in etcd, or when it will not come."""
+        self._alarm_awaited_until = min(self._alarm_awaited_until, now + ALARM_S_MAX)
+        if not (space.alarm_is_on or space.disk_is_full or now >= self._alarm_awaited_until):
+            return
+        self._alarm_awaited_until = inf
         places, self._unalarmed = self._unalarmed, []
         for place in places:
             self._send(*place, [NO_ROOM])

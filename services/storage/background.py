@@ -6,9 +6,9 @@ from typing import Final
 
 from quorate.storage.answers import Answers
 from quorate.storage.commits import Commits
-from quorate.storage.db.database import Database, DiskFull
+from quorate.storage.db.database import DiskFull
 from quorate.storage.db.vacuum import Vacuum
-from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
 from quorate.storage.reads.readers import Readers
 from quorate.wire import system
@@ -23,27 +23,28 @@ class Background:
 
     def __init__(
         self,
-        database: Database,
-        applier: Applier,
+        state: State,
         commits: Commits,
         readers: Readers,
         vacuum: Vacuum,
         compaction: Compaction,
         answers: Answers,
     ) -> None:
-        self.received_at = 0.0  # time of the last batch
-        self._database = database
-        self._applier = applier
+        self._received_at = 0.0  # time of the last batch
+        self._database = state.database
+        self._state = state
         self._commits = commits
         self._readers = readers
         self._vacuum = vacuum
         self._compaction = compaction
         self._answers = answers
 
-    def advance(self) -> bool:
+    def advance(self, had_input: bool) -> bool:
         """Do a slice of the work that is due. True if more can be done at once."""
+        if had_input:
+            self._received_at = self._state.now
         commits, readers = self._commits, self._readers
-        if self._applier.now < commits.again_at:
+        if self._state.now < commits.again_at:
             return False
         is_taken = self._database.checkpoint_is_running  # a commit would block the loop until the checkpoint ends
         if readers.wants_turn and not (is_taken and self._database.is_dirty):
@@ -67,7 +68,7 @@ class Background:
 
     @property
     def _is_busy(self) -> bool:
-        return self._applier.now - self.received_at < BUSY_SECONDS
+        return self._state.now - self._received_at < BUSY_SECONDS
 
     def _advance_compaction(self) -> bool:
         compaction, commits = self._compaction, self._commits
@@ -78,7 +79,7 @@ class Background:
         except DiskFull as finding:
             commits.bear_full_disk(finding)
             return False
-        commits.dirty_since = commits.dirty_since or self._applier.now
+        commits.mark_dirty()
         if compaction.wants_commit:
             began = system.clock.perf_counter()
             commits.commit()

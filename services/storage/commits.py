@@ -17,7 +17,6 @@ from typing import Final
 from quorate.node.logs import Log
 from quorate.node.problem_log import Lasting
 from quorate.storage.db.database import PENDING_BYTES_MAX, DiskFull
-from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
 from quorate.storage.publisher import Publisher
 
@@ -28,26 +27,25 @@ CHECKPOINT_SECONDS: Final = 30.0  # so that the log of an idle member can be tru
 
 
 class Commits:
-    """Writes the pending rows of the applier. `refuse` rejects the waiting requests that need disk space when there is
-    none.
-    """
+    """Writes the pending rows. `refuse` rejects the waiting requests that need disk space when there is none."""
 
-    def __init__(
-        self, state: State, applier: Applier, publisher: Publisher, refuse: Callable[[], None], now: float, log: Log
-    ) -> None:
+    def __init__(self, state: State, publisher: Publisher, refuse: Callable[[], None], log: Log) -> None:
         self.dirty_since = 0.0  # when the oldest pending row was noted; 0 if there is none
         self.again_at = 0.0  # earliest time of the next attempt after the disk was full
         self._state = state
-        self._applier = applier
         self._publisher = publisher
         self._refuse = refuse
         self._full_disk = Lasting(log, "there is room for the database again")
-        self._checkpointed = now
+        self._checkpointed = state.now
 
     @property
     def is_swamped(self) -> bool:
         """The disk is full and memory holds the maximum of rows: stop receiving entries."""
-        return self._applier.disk_is_full and self._state.database.pending_bytes > PENDING_BYTES_MAX
+        return self._state.space.disk_is_full and self._state.database.pending_bytes > PENDING_BYTES_MAX
+
+    def mark_dirty(self) -> None:
+        """There is something to write."""
+        self.dirty_since = self.dirty_since or self._state.now
 
     def write_if_due(self, now: float) -> bool:
         """Called once a turn: commit if it is time, then start or finish a checkpoint.
@@ -61,7 +59,7 @@ class Commits:
         if self._full_disk.is_on:
             self._full_disk.tick(now)
             if not self.dirty_since and now >= self.again_at:
-                self._applier.disk_is_full = False  # no pending row is left to test the disk: the next change does
+                self._state.space.on_disk_usable()  # no pending row is left to test the disk: the next change does
         if database.finish_checkpoint():
             self._checkpointed = now
             return True
@@ -73,7 +71,7 @@ class Commits:
     def maybe_commit(self) -> None:
         """Commit, unless the disk was full a moment ago, or a checkpoint is running and memory suffices."""
         database = self._state.database
-        if self._applier.now < self.again_at:
+        if self._state.now < self.again_at:
             return
         if database.checkpoint_is_running:
             if database.pending_bytes < PENDING_BYTES_MAX:
@@ -90,18 +88,18 @@ class Commits:
             return False
         self._publisher.committed()
         if self.dirty_since:
-            self._applier.disk_is_full = False
+            self._state.space.on_disk_usable()
             if self._full_disk.is_on:
-                self._full_disk.better(self._applier.now)
+                self._full_disk.better(self._state.now)
         self.dirty_since = 0.0
         return True
 
     def bear_full_disk(self, finding: DiskFull) -> None:
         """Refuse the waiting requests that need disk space. Applied changes stay in memory and in the log."""
-        self._full_disk.found(self._applier.now, str(finding))
-        self._applier.disk_is_full = True
+        self._full_disk.found(self._state.now, str(finding))
+        self._state.space.on_disk_full()
         self._refuse()
-        self.again_at = self._applier.now + DISK_FULL_SECONDS
+        self.again_at = self._state.now + DISK_FULL_SECONDS
 
     def _lacks_checkpoint(self) -> bool:
         database = self._state.database

@@ -13,7 +13,6 @@ from typing import Final
 from quorate.node.logs import Log
 from quorate.node.problem_log import Lasting
 from quorate.storage.db import snapshot
-from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
 from quorate.storage.reads.readers import Readers
 from quorate.storage.reads.scans import Task
@@ -27,11 +26,10 @@ RETRY_SECONDS: Final = 10.0
 class ImageOrders:
     """Makes one image at a time, on a reader thread."""
 
-    def __init__(self, state: State, applier: Applier, readers: Readers, consensus: Channel, log: Log) -> None:
+    def __init__(self, state: State, readers: Readers, consensus: Channel, log: Log) -> None:
         self.again_at = inf  # when to call `take` again, because the disk was full
         self.to_install: Path | None = None  # a checked image, for the caller to install
         self._state = state
-        self._applier = applier
         self._readers = readers
         self._consensus = consensus
         self._log = log
@@ -69,9 +67,9 @@ class ImageOrders:
     def _taken(self, body: bytes) -> None:
         self._is_taking = False
         if body:
-            self._full_disk.better(self._applier.now)
+            self._full_disk.better(self._state.now)
             self._consensus.send(Kind.IMAGE_TAKEN, body)
         else:
-            now = self._applier.now
+            now = self._state.now
             self._full_disk.found(now, "cannot write an image for another member", error=self._failure)
             self.again_at = now + RETRY_SECONDS

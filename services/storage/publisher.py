@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.events import pack_events
-from quorate.wire.messages import EVENTS, Kind
+from quorate.wire.messages import EVENTS, YES, Kind
 from quorate.wire.sockets import Channel
 from quorate.wire.watching import WATCH_NEEDS
 
@@ -54,7 +54,7 @@ class Publisher:
     def set_idle(self, body: bytes, now: float) -> None:
         """WATCH_IDLE: whether any watcher waits for changes. The answer follows all earlier changes."""
         self.publish(now)
-        self._is_idle = body == b"\1"
+        self._is_idle = body == YES
         self._tell_revision(now)
         self._watch.send(Kind.WATCH_IDLE, body)
 

@@ -11,7 +11,7 @@ from quorate.node.process import board
 from quorate.watch.asking import perform
 from quorate.watch.broadcaster import Hub
 from quorate.watch.groups import Worker
-from quorate.wire.messages import Kind, Part
+from quorate.wire.messages import NO, YES, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint, Message
 from quorate.wire.watching import STORAGE_TO_WATCH_HELLO, WATCH_NEEDS, HistoryRead, pack_history_read
 
@@ -100,7 +100,7 @@ class Service:
                 case Kind.HISTORY:
                     hub.answer(body)
                 case Kind.WATCH_IDLE:
-                    self.hub.is_behind = self.hub.is_behind and body == b"\1"  # an answer to an older request
+                    self.hub.is_behind = self.hub.is_behind and body == YES  # an answer to an older request
                 case Kind.WATCH_NEEDS:
                     hub.needs_confirmed(body)
                 case Kind.ROLE:
@@ -120,7 +120,7 @@ class Service:
         """Tell storage whether any group waits. Without watchers, storage does not wake this process for each write."""
         self._told_idle = is_idle
         self.hub.is_behind = not is_idle
-        self._storage.send(Kind.WATCH_IDLE, b"\1" if is_idle else b"\0")
+        self._storage.send(Kind.WATCH_IDLE, YES if is_idle else NO)
 
     def _figures(self) -> str:
         """The metrics of this process as Prometheus text. The api workers count the watchers."""

@@ -166,9 +166,7 @@ class Op(IntEnum):
 # --- commands and chunks ---------------------------------------------------------------------------------------------
 
 COMMAND: Final = Struct("<BBHI")  # op, flags (0), length of the caller's identity, length of the body
-CHUNK: Final = Struct(
-    "<QIHHQI"
-)  # member id, worker incarnation, worker number, commands, chunk number, bytes that follow
+CHUNK: Final = Struct("<QIHHQI")  # member id, worker incarnation, worker number, commands, chunk number, bytes after it
 STORAGE_WORKER: Final = 0xFFFF  # the worker number of proposals by storage
 CONSENSUS_WORKER: Final = 0xFFFE  # the worker number of requests by consensus
 COMMANDS_MAX: Final = 512  # per chunk: keeps the batch that Raft replicates as a unit small compared with an fsync
@@ -310,11 +308,11 @@ STORAGE_LINEAGE: Final = Struct("<QQQ")  # follows the place: wire.lineage.Linea
 STORAGE_PID: Final = Struct("<I")  # follows the lineage: the process, whose processor time shows that it is busy
 SPACE: Final = Struct("<q")  # bytes that fit under the quota, negative when it is used up; UNBOUNDED without one
 UNBOUNDED: Final = (1 << 63) - 1
-ROLE: Final = Struct(
-    "<QQQQQBBBB"
-)  # cluster id, member id, term, leader id (0: none), commit index, is leader, is learner, is published, level
+# cluster id, member id, term, leader id (0: none), commit index, is leader, is learner, is published, level
+ROLE: Final = Struct("<QQQQQBBBB")
 IMAGE: Final = Struct("<QQ")  # log index and term of the image; then the path as UTF-8
 DIRECT: Final = Struct("<IQQ")  # incarnation of consensus, number, log index that must be applied (0: withdrawn)
+YES, NO = b"\1", b"\0"  # the bodies of WATCH_IDLE, and of DIRECT to api
 DIRECT_REFUSED: Final = Struct("<QI")  # chunk number, worker incarnation
 CLUSTER_CALL: Final = Struct("<QB")  # request number of the worker, ClusterOp; then the protobuf request
 CLUSTER_REPLY: Final = Struct("<QB")  # request number, error id; then the protobuf response (or the error's own text)
@@ -376,6 +374,7 @@ class Role:
 
 # A change of a key is identified by its record id: the main revision, the sub revision inside it, and whether it is a
 # tombstone. Record ids sort by (main, sub).
+TOMBSTONE: Final = 1  # the bit of a record id
 SUB_BITS: Final = 23
 MAIN_SHIFT: Final = SUB_BITS + 1
 SUBS_MAX: Final = 1 << SUB_BITS  # changes in one transaction
@@ -391,9 +390,8 @@ def main_revision(record: int) -> int:
 
 
 EVENTS: Final = Struct("<QQI")  # store revision before, store revision after, events that follow
-EVENT: Final = Struct(
-    "<QIIIB"
-)  # record id, lengths of key, KeyValue and previous KeyValue, where the key starts in KeyValue
+# record id, lengths of key, KeyValue and previous KeyValue, where the key starts in KeyValue
+EVENT: Final = Struct("<QIIIB")
 # An event is followed by the mvccpb.KeyValue (of a tombstone: key and mod_revision) and, if WATCH_NEEDS requested it,
 # the KeyValue before the change.
 

@@ -7,11 +7,11 @@ from typing import Any
 
 from quorate.proto import rpc_pb2
 from quorate.storage.machine.apply import Applier
-from quorate.storage.machine.headers import Headers, OutOfSpace, failed
+from quorate.storage.machine.headers import OutOfSpace, failed
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
-from quorate.storage.reads.questions import Deferred, Questions
-from quorate.storage.reads.scans import Scan
+from quorate.storage.read_requests import ReadRequests
+from quorate.storage.reads.scans import Deferred, Scan
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import Op, Origin, chunks_of, pack_chunk, pack_command
@@ -50,12 +50,12 @@ class Member:
 
     def open(self) -> None:
         """Start, and replay the entries that the database does not contain."""
-        self.state = State(self.path, 2, 300_000, self.now)
-        self.headers = Headers()
+        self.state = State(self.path, 2, 300_000, self.now, self.quota_bytes)
+        self.headers = self.state.headers
         self.headers.identify(CLUSTER_ID, MEMBER_ID)
         self.headers.reach_term(self.term)
-        self.applier = Applier(self.state, self.headers, self.quota_bytes)
-        self.questions = Questions(self.applier)
+        self.applier = Applier(self.state)
+        self.reads = ReadRequests(self.state)
         self.compaction = Compaction(self.state.store)
         for index in range(self.state.database.marks.applied_index, len(self.log)):
             self._apply_entry(index)
@@ -83,10 +83,10 @@ class Member:
         return [result[5:] if not result[0] else b"" for result in self._apply_entry(len(self.log) - 1)]
 
     def ask(self, op: int, request: Any) -> Any:
-        self.applier.now = self.now
+        self.state.begin_turn(self.now)
         body = request if isinstance(request, bytes) else request.SerializeToString()
         (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [pack_command(op, body)]))
-        (result,) = self.questions.chunk(chunk)
+        (result,) = self.reads.chunk(chunk)
         if isinstance(result, Deferred):
             return RESPONSES[op].FromString(self.finish(result))
         assert isinstance(result, bytes)
@@ -127,10 +127,9 @@ class Member:
         return response
 
     def _apply_entry(self, index: int) -> list[bytes]:
-        self.applier.now = self.now
+        self.state.begin_turn(self.now)
         marks = self.state.database.marks
         assert marks.applied_index == index
-        self.applier.index = index + 1
         (chunk,) = chunks_of(self.log[index])
         results = self.applier.chunk(chunk)
         marks.applied_index = index + 1

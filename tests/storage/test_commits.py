@@ -95,7 +95,7 @@ def begin_to_put_more_than_fits(ring: Ring) -> None:
 
 def test_a_full_disk_loses_nothing_and_work_continues_with_new_space(ring: Ring) -> None:
     put_more_than_fits(ring)
-    ring.until(lambda: ring.service.applier.disk_is_full)
+    ring.until(lambda: ring.service.state.space.disk_is_full)
     assert 20 == len(ring.state.database.pending)
     ring.read(get(b"k19"), number=1)
     ((_, _, _, [(_, body)]),) = ring.results()

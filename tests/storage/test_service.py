@@ -15,7 +15,7 @@ import pytest
 from harness import deadlines
 from quorate.node import logs
 from quorate.proto import rpc_pb2
-from quorate.storage import background, service
+from quorate.storage import answers, background
 from quorate.storage.db import scrub
 from quorate.storage.machine import corruption
 from quorate.storage.machine.state import State
@@ -91,7 +91,6 @@ class Ring:
     def start_storage(self) -> None:
         settings = SimpleNamespace(
             election_timeout=1000,
-            quota_bytes=self.quota_bytes,
             api_workers=1,
             auto_compaction_mode=self.compaction[0],
             auto_compaction_retention=self.compaction[1],
@@ -101,7 +100,7 @@ class Ring:
             bootstrap_defrag_threshold_megabytes=self.defrag_megabytes,
             feature_enabled=lambda _name: False,
         )
-        self.state = State(self.directory / "db", 2, 300_000, time.monotonic())
+        self.state = State(self.directory / "db", 2, 300_000, time.monotonic(), self.quota_bytes)
         self.endpoint = Endpoint(self.directory, Address(Part.STORAGE))
         self.service = Service(self.state, self.endpoint, settings, system.clock, logs.named("storage"))
 
@@ -245,10 +244,10 @@ def test_storage_that_never_rests_reports_its_applied_index(ring: Ring, monkeypa
     """Otherwise consensus concludes that storage stands still, and a leader hands over."""
     ring.entry(put(b"a"))
     ring.until(lambda: APPLIED.pack(1, 0) in ring.consensus.of(Kind.APPLIED))
-    monkeypatch.setattr(ring.service, "_wait", lambda _ms: True)  # a request arrives during every wait
+    monkeypatch.setattr(ring.service._poller, "wait", lambda _ms: True)  # a request arrives during every wait
     ring.service.turn(1)
     if work == "background":
-        monkeypatch.setattr(ring.service.background, "advance", lambda: True)
+        monkeypatch.setattr(ring.service.background, "advance", lambda _had_input: True)
     ring.entry(put(b"b"))
     ring.until(lambda: APPLIED.pack(2, 0) in ring.consensus.of(Kind.APPLIED))
 
@@ -409,7 +408,7 @@ def test_a_leader_ends_no_lease_before_it_has_applied_earlier_entries(ring: Ring
 
 
 def test_a_full_database_raises_the_alarm_before_it_rejects_writes(ring: Ring) -> None:
-    ring.service.applier.quota_bytes = 1
+    ring.service.state.space.quota_bytes = 1
     ring.entry(put(b"a"))
     ring.read(pack_command(Op.OUT_OF_SPACE, b""), number=1, kind=Kind.LOCAL)
     ring.until(lambda: ring.consensus.of(Kind.PROPOSE))
@@ -424,23 +423,23 @@ def test_a_full_database_raises_the_alarm_before_it_rejects_writes(ring: Ring) -
 
 
 def test_a_rejection_is_sent_even_if_its_alarm_cannot_be_proposed(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "ALARM_SECONDS_MAX", 0.05)
-    ring.service.applier.quota_bytes = 1
+    monkeypatch.setattr(answers, "ALARM_S_MAX", 0.05)
+    ring.service.state.space.quota_bytes = 1
     ring.entry(put(b"a"))
     ((_, _, _, [(error_id, _)]),) = ring.results()
     assert errors.NO_SPACE.id == error_id
 
 
 def test_a_disarmed_alarm_is_raised_again_at_once(ring: Ring) -> None:
-    ring.service.applier.quota_bytes = 1
+    ring.service.state.space.quota_bytes = 1
     for number in range(1, 3):
         ring.entry(put(b"a"))
         ring.until(lambda number=number: len(proposed(ring, Op.ALARM)) == number)  # type: ignore[misc]
         ring.entry(pack_command(Op.ALARM, proposed(ring, Op.ALARM)[-1]))
-        ring.until(lambda: ring.service.applier.space_alarm_is_on)
+        ring.until(lambda: ring.service.state.space.alarm_is_on)
         off = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.DEACTIVATE, memberID=MEMBER_ID, alarm=rpc_pb2.NOSPACE)
         ring.entry(pack_command(Op.ALARM, off.SerializeToString()))
-        ring.until(lambda: not ring.service.applier.space_alarm_is_on)
+        ring.until(lambda: not ring.service.state.space.alarm_is_on)
 
 
 def test_metrics_are_sent_on_request(ring: Ring) -> None:

@@ -18,7 +18,6 @@ from quorate.storage.db import schema
 from quorate.storage.db.records import key_value_of
 from quorate.storage.machine.apply import EXPIRE, Applier, UnknownCommand
 from quorate.storage.machine.corruption import REPORT
-from quorate.storage.machine.headers import Headers
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
 from quorate.wire.identity import Caller, TokenGrant
@@ -148,11 +147,11 @@ def _apply(payload: bytes) -> bool:
     try:
         for statement in schema.RAISE:  # entries may use all features
             state.database.later(statement)
-        applier = Applier(state, Headers(), None)
-        applier.index = 1
+        applier = Applier(state)
         is_whole = False
         with suppress(BadBatch):
             for chunk in chunks_of(payload):
+                state.headers.identify(1, chunk.origin.member_id)  # so that the results are made
                 with suppress(BadBatch):
                     applier.chunk(chunk)
                 assert state.store.sub == 0, "half a transaction"

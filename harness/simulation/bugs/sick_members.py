@@ -18,7 +18,7 @@ from quorate.consensus.loop import histories
 from quorate.consensus.peers import handshake
 from quorate.consensus.raft import replication
 from quorate.consensus.raft.core import RaftCore
-from quorate.storage import commits, own_requests
+from quorate.storage import commits, proposer
 
 Patch = pytest.MonkeyPatch
 
@@ -38,7 +38,7 @@ def a_full_disk_raises_the_cluster_alarm(patch: Patch) -> None:
 
     def bear_full_disk(self: Any, finding: Any) -> None:
         bear(self, finding)
-        self._applier.wants_space_alarm = True
+        self._state.space.on_quota_reached()
 
     patch.setattr(commits.Commits, "bear_full_disk", bear_full_disk)
 
@@ -90,4 +90,4 @@ def an_idle_leader_ignores_its_hung_storage(patch: Patch) -> None:
 
 def only_the_newest_confirmation_counts(patch: Patch) -> None:
     """Far members answer each question after the next one was sent, so no lease ends."""
-    patch.setattr(own_requests, "QUESTIONS_MAX", 1)
+    patch.setattr(proposer, "QUESTIONS_MAX", 1)

@@ -43,7 +43,6 @@ from quorate.storage.db.schema import DamagedDatabase, means_damage
 from quorate.storage.machine.state import State
 from quorate.storage.service import IDLE_MS
 from quorate.storage.service import Service as Storage
-from quorate.storage.settings import lease_ttl_min
 from quorate.watch.service import Service as Watch
 from quorate.wire import levels, system
 from quorate.wire.messages import Kind, Part
@@ -240,11 +239,10 @@ class StorageHost(TurnHost):
 
     def _begin(self, *, is_anew: bool = False) -> None:
         node = self.node
-        path = node.config.database_path
         process = self.process
         threads.wake_ups[process] = self.notify
         config = node.config
-        self.state = State(path, lease_ttl_min(config.election_timeout), config.auth_token_ttl * 1000, process.time())
+        self.state = State.open(config, process.time())
         self._guard_space(self.state)
         endpoint = Endpoint(config.run_path, Address(Part.STORAGE))
         self.service = Storage(self.state, endpoint, config, system.clock, logs.named("storage"), is_anew=is_anew)

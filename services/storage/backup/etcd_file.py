@@ -25,6 +25,7 @@ REVISION: Final = Struct(">QcQ")
 NUMBER: Final = Struct(">Q")
 _TOMBSTONE: Final = b"t"
 _VARINT_BYTES_MAX: Final = 5  # of the length of any blob: SQLite's limit is 2 GiB
+LEASE_ID_TAG, TTL_TAG, REMAINING_TAG = b"\x08", b"\x10", b"\x18"  # in etcd's leasepb.Lease
 
 
 def _varint_bytes(size: str, *, is_framed: bool = False) -> str:
@@ -119,9 +120,9 @@ def _leases(connection: sqlite3.Connection) -> dict[bytes, bytes]:
     """Leases by id: ID (1), TTL (2) and, if less time was left, RemainingTTL (3)."""
     rows = schema.opened(connection.execute("SELECT id, granted_ttl, remaining_ttl, crc FROM lease"))
     return {
-        lease.to_bytes(8, "big", signed=True): integer_field(b"\x08", lease)
-        + integer_field(b"\x10", granted_ttl)
-        + integer_field(b"\x18", remaining_ttl if remaining_ttl < granted_ttl else 0)
+        lease.to_bytes(8, "big", signed=True): integer_field(LEASE_ID_TAG, lease)
+        + integer_field(TTL_TAG, granted_ttl)
+        + integer_field(REMAINING_TAG, remaining_ttl if remaining_ttl < granted_ttl else 0)
         for lease, granted_ttl, remaining_ttl in rows
     }
 

@@ -78,7 +78,7 @@ def may_lack_writes(path: Path) -> bool:
         return False
     with path.open("rb") as file:
         head = file.read(snapshot.JOURNAL_MODE_OFFSET + 2)
-    return head.startswith(_SQLITE_MAGIC) and head.endswith(b"\2\2")
+    return head.startswith(_SQLITE_MAGIC) and head.endswith(snapshot.WAL_MODE)
 
 
 def copy(path: Path, content_bytes: int, target: Path) -> None:

@@ -28,6 +28,7 @@ from quorate.wire import system
 SUFFIX: Final = ".image.db"
 DRAFT: Final = "image.tmp"
 JOURNAL_MODE_OFFSET: Final = 18  # in the header of an SQLite file: write version and read version
+ROLLBACK_MODE, WAL_MODE = b"\1\1", b"\2\2"
 EXPORTS: Final = "export-*.tmp"  # left by version 0.1.0, which copied the database for clients
 STILL_TRIES: Final = 20  # attempts to copy the file while reads keep a part of it in the WAL
 STILL_PAUSE_SECONDS: Final = 0.05
@@ -102,7 +103,7 @@ def _copy_file(database: Path, target: Path) -> None:
         raise OSError(copied.stderr.decode(errors="replace").strip() or f"cp ended with {copied.returncode}")
     with target.open("r+b") as file:
         file.seek(JOURNAL_MODE_OFFSET)
-        file.write(b"\1\1")  # not in WAL mode, so that it can be read in a read-only directory
+        file.write(ROLLBACK_MODE)  # not in WAL mode, so that it can be read in a read-only directory
 
 
 def _copy(database: Path, target: Path) -> None:

@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from quorate.proto import explore_pb2 as explore
+from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import read_blobs
 from quorate.storage.db.timed_queries import VISIBLE, time_limited
-from quorate.storage.explore.dispatch import Room, View, end_of
 from quorate.storage.explore.key_history import fill
-from quorate.storage.explore.moment_answers import fill_moment
+from quorate.storage.explore.views import Room, View, end_of, fill_moment
 from quorate.storage.mvcc import moments
+from quorate.storage.mvcc.kvstore import Store
+from quorate.storage.reads.scans import Deferred
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import MAIN_SHIFT
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from quorate.storage.auth.permissions import IntervalSet
-    from quorate.storage.mvcc.kvstore import Store
-    from quorate.storage.reads.questions import Deferred
 
 KEYS_MAX: Final = 1000  # keys in one answer
 BYTES_MAX: Final = 8 * 1024 * 1024  # bytes of versions read for one answer
@@ -81,8 +77,6 @@ class Differences:
 
 def answer(store: Store, readable: IntervalSet, question: explore.Differences) -> Deferred:
     """The differences, read later. CallFailed if a revision is compacted or in the future."""
-    from quorate.storage.reads.questions import Deferred
-
     first = question.since
     if first > store.revision or question.until > store.revision:
         raise CallFailed(errors.FUTURE_REV)

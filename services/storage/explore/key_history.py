@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from quorate.proto import explore_pb2 as explore
+from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import checked
 from quorate.storage.db.records import parsed
 from quorate.storage.db.timed_queries import time_limited
-from quorate.storage.explore.dispatch import Room, View
-from quorate.storage.explore.moment_answers import fill_moment
+from quorate.storage.explore.views import Room, View, fill_moment
 from quorate.storage.mvcc import moments
+from quorate.storage.mvcc.kvstore import Store
+from quorate.storage.reads.scans import Deferred
 from quorate.wire.messages import MAIN_SHIFT
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from quorate.storage.auth.permissions import IntervalSet
-    from quorate.storage.mvcc.kvstore import Store
-    from quorate.storage.reads.questions import Deferred
 
 VERSIONS_MAX: Final = 1000
 BYTES_MAX: Final = 8 * 1024 * 1024  # bytes of versions read for one answer
@@ -83,7 +79,5 @@ def fill(version: explore.Version, record: int, blob: bytes, with_value: bool) -
 
 def answer(store: Store, readable: IntervalSet, question: explore.History) -> Deferred:
     """The history of a key. Only for keys that the caller may read."""
-    from quorate.storage.reads.questions import Deferred
-
     View.of(readable, question.key, question.key + b"\0")
     return Deferred(KeyHistory(store, question))

@@ -5,18 +5,16 @@ Older revisions are not answered here, because the changes since are read on the
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from sortedcontainers import SortedList
 
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.explore.dispatch import Interval, Room, View, end_of
+from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.explore.tree import CHILDREN_MAX, add_folder, end_position, joined
+from quorate.storage.explore.views import Interval, Room, View, end_of
+from quorate.storage.mvcc.kvstore import Store
 from quorate.wire.messages import MAIN_SHIFT
-
-if TYPE_CHECKING:
-    from quorate.storage.auth.permissions import IntervalSet
-    from quorate.storage.mvcc.kvstore import Store
 
 CHANGES_MAX: Final = 5000  # between the revision and the present: a few milliseconds of the main thread
 

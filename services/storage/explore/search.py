@@ -5,23 +5,21 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_right
 from itertools import accumulate, islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from google.protobuf.message import DecodeError
 
 from quorate.proto import explore_pb2 as explore
+from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db import schema
 from quorate.storage.db.records import parsed
 from quorate.storage.db.timed_queries import QUICK_MS, VISIBLE, deadline, time_limited
-from quorate.storage.explore.dispatch import Room, View, end_of
+from quorate.storage.explore.views import Room, View, end_of
+from quorate.storage.mvcc.kvstore import Store
+from quorate.storage.reads.scans import Deferred
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 from quorate.wire.ranges import OPEN_END
-
-if TYPE_CHECKING:
-    from quorate.storage.auth.permissions import IntervalSet
-    from quorate.storage.mvcc.kvstore import Store
-    from quorate.storage.reads.questions import Deferred
 
 SLICE_KEYS: Final = 4000  # divided by the number of words, as are the bytes: under a millisecond of the main thread
 SLICE_BYTES: Final = 256 * 1024
@@ -90,7 +88,6 @@ def search_values(store: Store, readable: IntervalSet, question: explore.FindVal
 
     When the time or the limit is reached, `next` names the record below which the search continues.
     """
-    from quorate.storage.reads.questions import Deferred
     from quorate.storage.reads.scans import Task
 
     view = View.of(readable, question.prefix, end_of(question.prefix))

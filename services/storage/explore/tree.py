@@ -6,17 +6,15 @@ The index is sorted, so a folder costs two bisections however many keys it holds
 from __future__ import annotations
 
 from bisect import bisect_left
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from sortedcontainers import SortedList
 
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.explore.dispatch import Interval, Room, View, end_of
+from quorate.storage.auth.permissions import IntervalSet
+from quorate.storage.explore.views import Interval, Room, View, end_of
+from quorate.storage.mvcc.kvstore import Store
 from quorate.wire.messages import MAIN_SHIFT
-
-if TYPE_CHECKING:
-    from sortedcontainers import SortedList
-
-    from quorate.storage.auth.permissions import IntervalSet
-    from quorate.storage.mvcc.kvstore import Store
 
 CHILDREN_MAX: Final = 100  # in one answer: about a millisecond of the main thread
 JOINED_BYTES_MAX: Final = 4096  # of a folder that is merged with its subfolders

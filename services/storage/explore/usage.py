@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from quorate.proto import explore_pb2 as explore
+from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.timed_queries import TIME_MS_MAX, VISIBLE, deadline, time_limited
-from quorate.storage.explore.dispatch import Room, View, end_of
+from quorate.storage.explore.views import Room, View, end_of
+from quorate.storage.mvcc.kvstore import Store
+from quorate.storage.reads.scans import Deferred
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
-
-if TYPE_CHECKING:
-    from quorate.storage.auth.permissions import IntervalSet
-    from quorate.storage.mvcc.kvstore import Store
-    from quorate.storage.reads.questions import Deferred
 
 KEPT_TIMES: Final = 50  # an answer is reused for so many times its own duration, so small stores get fresh ones
 KEPT_S_MAX: Final = 300.0
@@ -68,7 +66,6 @@ def answer(
     store: Store, readable: IntervalSet, question: explore.Usage, kept: dict[object, tuple[float, bytes]], now: float
 ) -> bytes | Deferred:
     """Bytes of each child, the largest first. One such question runs at a time, and its answer is cached."""
-    from quorate.storage.reads.questions import Deferred
     from quorate.storage.reads.scans import Task
 
     view = View.of(readable, question.prefix, end_of(question.prefix))
@@ -120,7 +117,6 @@ def _add_largest(connection: sqlite3.Connection, found: explore.Answer) -> None:
 
 def hot(store: Store, readable: IntervalSet, question: explore.Hot) -> Deferred:
     """The keys with the most changes among the newest ones. Computed on request, so writes do no counting."""
-    from quorate.storage.reads.questions import Deferred
     from quorate.storage.reads.scans import Task
 
     view = View.of(readable, question.prefix, end_of(question.prefix))

@@ -17,18 +17,16 @@ from google.protobuf.message import DecodeError
 
 from quorate.node.process.lifecycle import OperatorError
 from quorate.proto import rpc_pb2
-from quorate.storage.db.database import Database
 from quorate.storage.db.records import VALUE_TAG, integer_field
 from quorate.storage.machine import audit, txn
+from quorate.storage.machine.alarms import alarm_response
 from quorate.storage.machine.corruption import REPORT
-from quorate.storage.machine.headers import MALFORMED, UNKNOWN, Headers, OutOfSpace, failed
-from quorate.storage.machine.judge import Judge
-from quorate.storage.machine.range_times import RangeTimes
+from quorate.storage.machine.headers import MALFORMED, UNKNOWN, OutOfSpace, failed
 from quorate.storage.machine.state import State
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import TokenGrant
-from quorate.wire.messages import RESULT, STORAGE_WORKER, UNBOUNDED, Chunk, Op, commands_of
+from quorate.wire.messages import RESULT, STORAGE_WORKER, Chunk, Op, commands_of
 from quorate.wire.requests import LEASE_COST_BYTES, plain_put_end, put_cost, txn_cost
 from quorate.wire.stamps import split
 from quorate.wire.v2 import Method, V2Error
@@ -40,6 +38,8 @@ OPS: Final = frozenset(Op)
 EXPIRE: Final = Struct("<qQ")  # lease id, log index of the last renewal seen
 CHECKPOINT: Final = Struct("<qQI")  # lease id, log index of the last renewal seen, seconds left
 
+LEASE_ID_TAG: Final = b"\x10"  # in LeaseGrantResponse and LeaseKeepAliveResponse
+TTL_TAG: Final = b"\x18"
 _pack_result: Final = RESULT.pack
 
 
@@ -61,28 +61,25 @@ class NoRoom(CallFailed):
 
 
 class Applier:
-    """Applies commands to the state of one member. The loop sets `now`, the monotonic time of the batch."""
+    """Applies commands to the state of one member."""
 
-    def __init__(self, state: State, headers: Headers, quota_bytes: int | None) -> None:
+    def __init__(self, state: State) -> None:
         self.store = state.store
         self.lessor = state.lessor
         self.alarms = state.alarms
         self.auth = state.auth
         self.v2_store = state.v2
-        self.judge = Judge(state.auth, state.lessor)
-        self.headers = headers
-        self.quota_bytes = quota_bytes
-        self.now = 0.0
-        self.is_awaited = True  # set by the loop; False: the chunk is of another member, and its results are dropped
-        self.wants_space_alarm = False  # this member reached its quota; the loop proposes the alarm
-        self.disk_is_full = False  # set by `commits`: only this member refuses requests that need disk space
-        self.counts = dict.fromkeys(("put", "delete", "txn", "range"), 0)
-        self.range_times = RangeTimes()
+        self.judge = state.judge
+        self.headers = state.headers
+        self.is_awaited = True  # False: the chunk is of another member, and its results are dropped
+        self.counts = dict.fromkeys(("put", "delete", "txn"), 0)
         self.put_bytes = 0  # keys and values
         self.index = state.database.marks.applied_index  # of the entry being applied
         self.data_checks: list[tuple[int, int, int]] = []  # log index, revision, compact revision: still to be hashed
         self.data_reports: list[bytes] = []  # in the order in which they were applied
-        self._database: Database = state.database
+        self._state = state
+        self._space = state.space
+        self._marks = state.database.marks
         self._guarded = False  # an alarm is active, or the chunk might reach the quota
         self._commands: dict[int, Callable[[bytes], bytes]] = {
             Op.PUT: self.put,
@@ -103,7 +100,9 @@ class Applier:
         }
 
     def chunk(self, chunk: Chunk) -> list[bytes | OutOfSpace]:
-        """Apply the commands of a chunk. Returns their results in order, which are complete only if `is_awaited`."""
+        """Apply a chunk of the next entry. Returns the results in order, which are complete only if `is_awaited`."""
+        self.index = self._marks.applied_index + 1
+        self.is_awaited = chunk.origin.member_id == self.headers.member_id
         alarms = self.alarms
         self._guarded = alarms.is_out_of_space or alarms.is_corrupt or self._may_reach_quota(chunk)
         commands = self._commands
@@ -133,11 +132,7 @@ class Applier:
             except CallFailed as failure:
                 assert not self.store.sub, "a command that fails has changed nothing"
                 results.append(failed(failure.error))
-            except (
-                DecodeError,
-                StructError,
-                ValueError,
-            ):  # malformed protobuf, row of numbers, text or base64
+            except (DecodeError, StructError, ValueError):  # malformed protobuf, row of numbers, text or base64
                 assert not self.store.sub, "a command that cannot be read has changed nothing"
                 results.append(MALFORMED)
             else:
@@ -228,7 +223,7 @@ class Applier:
         if request.revision > store.revision:
             raise CallFailed(errors.FUTURE_REV)
         store.compact_revision = request.revision
-        self._database.marks.scheduled_compact_revision = request.revision
+        self._marks.scheduled_compact_revision = request.revision
         return self.headers.at(store.revision)
 
     # --- leases ------------------------------------------------------------------------------------------------------
@@ -237,10 +232,10 @@ class Applier:
         """LeaseGrant, with the id already chosen."""
         request = rpc_pb2.LeaseGrantRequest.FromString(body)
         self.alarms.check_write(LEASE_COST_BYTES)
-        lease = self.lessor.grant(request.ID, request.TTL, self.now, self.index)
+        lease = self.lessor.grant(request.ID, request.TTL, self._state.now, self.index)
         self._check_space()
         header = self.headers.at(self.store.revision)
-        return header + integer_field(b"\x10", lease.lease_id) + integer_field(b"\x18", lease.granted_ttl)
+        return header + integer_field(LEASE_ID_TAG, lease.lease_id) + integer_field(TTL_TAG, lease.granted_ttl)
 
     def revoke(self, body: bytes) -> bytes:
         """LeaseRevoke. All keys of the lease are deleted in one revision."""
@@ -252,15 +247,15 @@ class Applier:
     def keep_alive(self, body: bytes) -> bytes:
         """LeaseKeepAlive. The answer for an unknown lease has no TTL."""
         request = rpc_pb2.LeaseKeepAliveRequest.FromString(body)
-        (ttl,) = self.lessor.renew(pack("<q", request.ID), self.now, self.index)
-        fields = integer_field(b"\x10", request.ID) + integer_field(b"\x18", ttl)
+        (ttl,) = self.lessor.renew(pack("<q", request.ID), self._state.now, self.index)
+        fields = integer_field(LEASE_ID_TAG, request.ID) + integer_field(TTL_TAG, ttl)
         return self.headers.at(self.store.revision) + fields
 
     def renew(self, body: bytes) -> bytes:
         """LEASE_RENEW: renews many leases at once."""
         if len(body) % 8:
             raise DecodeError("not a row of leases")
-        ttls = self.lessor.renew(body, self.now, self.index)
+        ttls = self.lessor.renew(body, self._state.now, self.index)
         return self.headers.at(self.store.revision) + pack(f"<{len(ttls)}q", *ttls)
 
     def expire(self, body: bytes) -> bytes:
@@ -275,7 +270,7 @@ class Applier:
     def checkpoint(self, body: bytes) -> bytes:
         """Store the remaining time of long leases."""
         for lease_id, renewed_index, remaining_ttl in CHECKPOINT.iter_unpack(body):
-            self.lessor.checkpoint(lease_id, renewed_index, remaining_ttl, self.now)
+            self.lessor.checkpoint(lease_id, renewed_index, remaining_ttl, self._state.now)
         return b""
 
     def _delete_leased(self, keys: list[bytes]) -> None:
@@ -311,7 +306,7 @@ class Applier:
 
     def authenticate(self, body: bytes) -> bytes:
         """Authenticate. The api worker has already checked the password."""
-        response = self.auth.authenticate(TokenGrant.unpack(body), self.index, int(self.now * 1000))
+        response = self.auth.authenticate(TokenGrant.unpack(body), self.index, int(self._state.now * 1000))
         return self.headers.at(self.store.revision) + response.SerializeToString()
 
     def _change_auth(self, op: int, identity: bytes, body: bytes) -> bytes:
@@ -335,17 +330,7 @@ class Applier:
                 listed = self.alarms.deactivate(request.memberID, request.alarm)
             case _:
                 raise CallFailed(errors.UNKNOWN_METHOD)
-        response = rpc_pb2.AlarmResponse()
-        for kind, member_id in listed:
-            response.alarms.add(memberID=member_id, alarm=rpc_pb2.AlarmType.ValueType(kind))
-        return self.headers.at(self.store.revision) + response.SerializeToString()
-
-    @property
-    def space_left_bytes(self) -> int:
-        """Bytes left under the quota; negative when it is exceeded."""
-        if self.quota_bytes is None:
-            return UNBOUNDED
-        return self.quota_bytes - self._database.size_bytes - self._database.pending_bytes
+        return self.headers.at(self.store.revision) + alarm_response(listed)
 
     def corrupt_check(self, _body: bytes) -> bytes:
         """Request a hash of the history as of this entry. All members do so; the loop starts the computation."""
@@ -358,16 +343,17 @@ class Applier:
         self.data_reports.append(body)
         return b""
 
-    @property
-    def space_alarm_is_on(self) -> bool:
-        """Whether this member's own NOSPACE alarm is active."""
-        return (rpc_pb2.NOSPACE, self.headers.member_id) in self.alarms.active
+    def drain_checks(self) -> tuple[list[tuple[int, int, int]], list[bytes]]:
+        """Remove and return `data_checks` and `data_reports`."""
+        drained = self.data_checks, self.data_reports
+        self.data_checks, self.data_reports = [], []
+        return drained
 
     def _may_reach_quota(self, chunk: Chunk) -> bool:
-        return len(chunk.commands) + chunk.size * 256 >= self.space_left_bytes
+        return len(chunk.commands) + chunk.size * 256 >= self._space.left_bytes
 
     def _check_space(self) -> None:
         """NoRoom if the database has reached its quota. The change was made nevertheless."""
-        if self.space_left_bytes <= 0:
-            self.wants_space_alarm = True
+        if self._space.left_bytes <= 0:
+            self._space.on_quota_reached()
             raise NoRoom

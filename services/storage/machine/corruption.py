@@ -45,7 +45,9 @@ class Corruption:
     a compaction has happened, which also causes a check; 0 for none.
     """
 
-    def __init__(self, period_seconds: float, compaction_seconds: float, wants_initial: bool, now: float) -> None:
+    def __init__(
+        self, period_seconds: float, compaction_seconds: float, wants_initial: bool, now: float, is_unsure: bool = False
+    ) -> None:
         self._started = now
         self._period = period_seconds
         self._compaction_period = compaction_seconds
@@ -55,7 +57,7 @@ class Corruption:
         self._checked_compaction = -1
         self._check: Check | None = None
         self._wants_initial = wants_initial  # one check soon after the start, also on a follower
-        self.is_unsure = wants_initial  # until the first check is over
+        self.is_unsure = is_unsure  # until the first check is over: a difference ends the process
 
     def is_due(self, now: float, compact_revision: int, is_leader: bool) -> bool:
         """Whether to propose a check now. Never while the leader still waits for reports."""
@@ -95,3 +97,7 @@ class Corruption:
             return None
         self._check = None
         return check.index, corrupt_members(check.hashes)
+
+    def on_verified(self) -> None:
+        """A check found no difference on this member."""
+        self.is_unsure = False

@@ -10,6 +10,7 @@ from quorate.wire.errors import EtcdError
 from quorate.wire.messages import RESULT, pack_result
 
 REVISION_TAG: Final = MOD_TAG  # field 3 in both ResponseHeader and KeyValue, so the same bytes serve both
+CLUSTER_ID_TAG, MEMBER_ID_TAG, TERM_TAG = b"\x08", b"\x10", b"\x20"  # in ResponseHeader
 HEADER_TAG: Final = b"\x0a"
 EMPTY_HEADER: Final = b"\x0a\x00"  # of a nested TxnResponse
 
@@ -31,14 +32,14 @@ class Headers:
         """Set the cluster id and the member id."""
         self.cluster_id = cluster_id
         self.member_id = member_id
-        self._ids = integer_field(b"\x08", cluster_id) + integer_field(b"\x10", member_id)
+        self._ids = integer_field(CLUSTER_ID_TAG, cluster_id) + integer_field(MEMBER_ID_TAG, member_id)
         self._cached = (0, b"")
 
     def reach_term(self, term: int) -> None:
         """Set the term of the last applied entry."""
         if term != self.term:
             self.term = term
-            self._term_field = integer_field(b"\x20", term)
+            self._term_field = integer_field(TERM_TAG, term)
             self._cached = (0, b"")
 
     def of_change(self, revision_field: bytes) -> bytes:

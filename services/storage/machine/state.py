@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Iterator
+from math import ceil
 from pathlib import Path
 from struct import error as StructError  # noqa: N812 - it is one
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
+from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.auth.store import AuthStore, Change
 from quorate.storage.db.database import Database
 from quorate.storage.db.schema import DamagedDatabase, opened, sealed
 from quorate.storage.machine import lineage
-from quorate.storage.machine.alarms import Alarms
+from quorate.storage.machine.alarms import Alarms, Space
+from quorate.storage.machine.headers import Headers
+from quorate.storage.machine.judge import Judge
 from quorate.storage.machine.lessor import Lessor
 from quorate.storage.machine.lineage import StoredLineage
+from quorate.storage.mvcc.hashkv import Hashes
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.v2 import tables as v2_tables
 from quorate.storage.v2.store import Store as V2Store
@@ -34,7 +39,9 @@ class State:
     Only `persist` and `commit` write to the disk.
     """
 
-    def __init__(self, path: Path, lease_ttl_min: int, token_ttl_ms: int, now: float) -> None:
+    def __init__(
+        self, path: Path, lease_ttl_min: int, token_ttl_ms: int, now: float, quota_bytes: int | None = None
+    ) -> None:
         gc.disable()  # loading creates millions of objects, none of them garbage
         try:
             self.database = Database(path)
@@ -48,6 +55,22 @@ class State:
         finally:
             gc.enable()
         gc.freeze()
+        self.now = now  # monotonic seconds, as of the beginning of the turn
+        self.headers = Headers()
+        self.headers.reach_term(self.database.marks.applied_term)
+        self.hashes = Hashes(path)
+        self.judge = Judge(self.auth, self.lessor)
+        self.space = Space(quota_bytes, self.database, self.alarms, self.headers)
+
+    @classmethod
+    def open(cls, config: Config, now: float) -> State:
+        """The state of a node. The minimum TTL is so long that no lease ends within an election."""
+        lease_ttl_min = ceil(1.5 * config.election_timeout / 1000)
+        return cls(config.database_path, lease_ttl_min, config.auth_token_ttl * 1000, now, config.quota_bytes)
+
+    def begin_turn(self, now: float) -> None:
+        """All commands and reads until the next call happen at this time."""
+        self.now = now
 
     def _load(self, lease_ttl_min: int, token_ttl_ms: int, now: float) -> None:
         self.store = Store(self.database)

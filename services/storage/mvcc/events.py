@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from quorate.storage.db.database import Row
 from quorate.storage.db.records import frame_bytes, key_value_of, varint
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire.messages import EVENT, EVENTS
+
+SHORT_KEY_BYTES_MAX: Final = 127  # the length of such a key is a varint of one byte
+SHORT_KEY_START: Final = 2  # in its KeyValue: after the tag and that byte
 
 
 def pack_events(store: Store, rows: list[Row], before: int, after: int, with_previous: bool) -> list[bytes]:
@@ -19,7 +24,7 @@ def pack_events(store: Store, rows: list[Row], before: int, after: int, with_pre
     for record, _, key, blob in rows:
         start = frame_bytes(len(blob))
         key_bytes = len(key)
-        key_start = 2 if key_bytes < 0x80 else _key_start(key_bytes)
+        key_start = SHORT_KEY_START if key_bytes <= SHORT_KEY_BYTES_MAX else _key_start(key_bytes)
         parts.append(pack(record, key_bytes, len(blob) - start, 0, key_start) + blob[start:])
     return parts
 
@@ -28,7 +33,7 @@ def event_parts(record: int, key: bytes, blob: bytes, previous: bytes) -> tuple[
     """One event: its header, its KeyValue and the KeyValue before it."""
     key_value = key_value_of(blob)
     key_bytes = len(key)
-    key_start = 2 if key_bytes < 0x80 else _key_start(key_bytes)
+    key_start = SHORT_KEY_START if key_bytes <= SHORT_KEY_BYTES_MAX else _key_start(key_bytes)
     return EVENT.pack(record, key_bytes, len(key_value), len(previous), key_start), key_value, previous
 
 

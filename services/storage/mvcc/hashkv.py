@@ -9,7 +9,6 @@ remains of the compacted part. Members that compact at different times then diff
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 from struct import Struct
 from typing import Final
@@ -28,20 +27,27 @@ _SUPERSEDED: Final = "SELECT prev FROM history WHERE id < ? AND prev > 0 AND pre
 _ROWS_AT_ONCE: Final = 500
 
 
-class HashTimes:
-    """Durations of hashing everything and of hashing up to a revision."""
+class Hashes:
+    """Hashes the history in the database at `path`, and records the durations. For reader threads."""
 
-    def __init__(self) -> None:
+    def __init__(self, path: Path) -> None:
         self.whole_seconds = Buckets(0.01, 2, 15)
         self.revision_seconds = Buckets(0.01, 2, 15)
+        self._path = path
 
+    def whole(self, revision: int) -> int:
+        """The hash of all records up to `revision`."""
+        return self._timed(revision, -1, self.whole_seconds)
 
-def timed(hashing: Callable[[], int], seconds: Buckets) -> int:
-    """Compute the hash and record the duration."""
-    began = system.clock.perf_counter()
-    value = hashing()
-    seconds.add(system.clock.perf_counter() - began)
-    return value
+    def up_to(self, revision: int, compact_revision: int) -> int:
+        """HashKV at `revision`."""
+        return self._timed(revision, compact_revision, self.revision_seconds)
+
+    def _timed(self, revision: int, compact_revision: int, seconds: Buckets) -> int:
+        began = system.clock.perf_counter()
+        value = hash_kv(self._path, compact_revision, revision + 1 << MAIN_SHIFT)
+        seconds.add(system.clock.perf_counter() - began)
+        return value
 
 
 def hash_kv(path: Path, compact_revision: int, end: int) -> int:

@@ -8,7 +8,6 @@ from concurrent.futures import Future
 from typing import Any, Final
 
 from quorate.node.buckets import Buckets
-from quorate.storage.machine.range_times import duration_buckets
 from quorate.storage.reads.flows import Flow
 from quorate.storage.reads.scans import Body, KeyScan, Scan, Task, Work
 from quorate.wire import system
@@ -17,6 +16,11 @@ READER_THREADS: Final = 2  # a large read does not wait for another; more would 
 
 Deliver = Callable[[Any], None]  # called with the result of the work
 Refuse = Callable[[], None]
+
+
+def range_buckets() -> Buckets:
+    """A histogram with etcd's bounds for the durations of ranges."""
+    return Buckets(0.0001, 2, 20)
 
 
 class Readers:
@@ -28,7 +32,7 @@ class Readers:
 
     def __init__(self, wake: Callable[[], None]) -> None:
         self.image_seconds = Buckets(0.01, 2, 17)
-        self.range_seconds = duration_buckets()
+        self.range_seconds = range_buckets()
         self._wake = wake
         self._pool = system.thread_pool(READER_THREADS, "reader")
         self._waiting: deque[tuple[Deliver, Work, Refuse | None]] = deque()

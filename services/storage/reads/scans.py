@@ -51,6 +51,15 @@ class Task:
         self.read = read
 
 
+class Deferred:
+    """An answer that a reader thread will produce."""
+
+    __slots__ = ("work",)
+
+    def __init__(self, work: Work) -> None:
+        self.work = work
+
+
 class Scan:
     """One large range: the main thread collects its keys, a reader thread does the rest."""
 

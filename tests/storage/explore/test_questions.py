@@ -15,7 +15,7 @@ from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.storage.explore import past_tree, search
-from quorate.storage.reads.questions import Deferred
+from quorate.storage.reads.scans import Deferred
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller
@@ -33,7 +33,7 @@ def member(tmp_path: Path) -> Iterator[Member]:
 def ask(member: Member, identity: bytes = b"", **kind: Any) -> explore.Answer:
     body = explore.Question(**kind).SerializeToString()
     (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [pack_command(Op.EXPLORE, body, identity)]))
-    (result,) = member.questions.chunk(chunk)
+    (result,) = member.reads.chunk(chunk)
     if isinstance(result, Deferred):
         return explore.Answer.FromString(member.finish(result))
     assert isinstance(result, bytes)
@@ -258,7 +258,7 @@ def test_usage_of_a_small_store_is_not_reused_for_minutes(member):
     member.put(b"a")
     ask(member, usage=explore.Usage())
     member.put(b"b")
-    member.applier.now += 200
+    member.state.now += 200
     assert [b"a", b"b"] == [each.path for each in ask(member, usage=explore.Usage()).children]
 
 
@@ -326,7 +326,7 @@ def test_a_fault_ends_only_its_question(member, monkeypatch, fault):
 
     for _ in range(1000):
         member.put(b"k", b"v")
-    monkeypatch.setattr("quorate.storage.explore.dispatch.Room.use", fail)
+    monkeypatch.setattr("quorate.storage.explore.views.Room.use", fail)
     for name, question in {**QUESTIONS, "history": explore.History(key=b"k")}.items():
         assert ask(member, **{name: question}).failed, name
 

@@ -111,7 +111,7 @@ def test_a_put_that_reaches_the_quota_is_applied_but_gets_an_error(tmp_path: Pat
             member.put(b"k%d" % number, b"v" * 10_000)
 
     fails_with(errors.NO_SPACE, fill)
-    assert member.applier.wants_space_alarm
+    assert member.state.space.wants_alarm
     store = member.state.store
     assert store.revision == len(store.index.live) + 1 == len(member.log) + 1
     member.close()

@@ -45,7 +45,7 @@ class Guarded(Member):
     def question(self, identity: bytes, op: Op, request: Any) -> Any:
         body = request if isinstance(request, bytes) else request.SerializeToString()
         (chunk,) = chunks_of(pack_chunk(Origin(MEMBER_ID, 7, 0), 0, [pack_command(op, body, identity)]))
-        (result,) = self.questions.chunk(chunk)
+        (result,) = self.reads.chunk(chunk)
         return _body(result) if isinstance(result, bytes) else result
 
     def _raw(self, commands: list[bytes], worker: int = 0) -> list[bytes]:

@@ -11,8 +11,7 @@ from quorate.node import logs
 from quorate.proto import rpc_pb2
 from quorate.storage.machine.corruption import Corruption
 from quorate.storage.mvcc.auto_compaction import policy
-from quorate.storage.own_requests import OwnRequests
-from quorate.storage.proposer import LEASE_CHECK_SECONDS, Proposer
+from quorate.storage.proposer import LEASE_CHECK_SECONDS, OwnRequests, Proposer
 from quorate.wire.messages import STORAGE_WORKER, TERM_BITS, Kind, Op, chunks_of, commands_of, pack_command, term_mark
 from tests.consensus.waiting import Listener
 from tests.storage.member import Member
@@ -59,7 +58,7 @@ def test_a_renewal_after_a_revocation_finds_no_lease(member: Member) -> None:
 
 def proposer(member: Member) -> Proposer:
     never = policy("periodic", "0", member.now)
-    return Proposer(member.applier, never, Corruption(0, 0, wants_initial=False, now=member.now), logs.named("storage"))
+    return Proposer(member.state, never, Corruption(0, 0, wants_initial=False, now=member.now), logs.named("storage"))
 
 
 def expiries(commands: list[bytes]) -> list[bytes]:

@@ -378,7 +378,7 @@ def test_a_restart_uses_the_remaining_time_and_a_renewal_the_full_time(member: M
     member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=2, TTL=3600))
     checkpoint = b"".join(CHECKPOINT.pack(lease_id, index, 600) for lease_id, index in ((1, 1), (2, 2), (3, 3)))
     applier = member.applier
-    member.now = applier.now = member.now + 3000
+    member.now = member.state.now = member.now + 3000
     applier.checkpoint(checkpoint)
     member.apply(Op.LEASE_KEEP_ALIVE, rpc_pb2.LeaseKeepAliveRequest(ID=2))
     member.state.commit()
@@ -393,7 +393,7 @@ def test_a_lease_of_centuries_is_not_checkpointed(member: Member) -> None:
     grant(member, 1, TTL_MAX)
     grant(member, 2, 3600)
     proposer = Proposer(
-        member.applier,
+        member.state,
         policy("periodic", "0", 0.0),
         Corruption(0, 0, False, 0.0),
         logs.named("storage"),

@@ -12,8 +12,7 @@ from harness import seeds
 from quorate.proto import rpc_pb2
 from quorate.storage.mvcc import ranges
 from quorate.storage.reads import scans
-from quorate.storage.reads.questions import Deferred
-from quorate.storage.reads.scans import KeyScan
+from quorate.storage.reads.scans import Deferred, KeyScan
 from quorate.wire.messages import Op
 from tests.storage.member import Member
 
@@ -112,7 +111,7 @@ def test_a_large_list_uses_the_index(tmp_path: Path, monkeypatch: pytest.MonkeyP
     member = Member(tmp_path / "db")
     for number in range(5):
         member.put(b"%d" % number)
-    answer = member.questions.range(EVERYTHING.SerializeToString())
+    answer = member.reads.range(EVERYTHING.SerializeToString())
     assert isinstance(answer, Deferred)
     assert isinstance(answer.work, KeyScan)
     member.close()

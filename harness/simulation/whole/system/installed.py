@@ -17,7 +17,7 @@ from harness.simulation.whole.system.world import SECOND, current
 from quorate.consensus.log import wal
 from quorate.consensus.loop import retention as retention_module
 from quorate.consensus.loop import snapshots
-from quorate.storage import commits, position_reports
+from quorate.storage import commits, reports
 from quorate.storage.db import database
 from quorate.storage.mvcc import compaction
 from quorate.wire import express
@@ -84,7 +84,7 @@ KNOBS: dict[str, object] = {
     "CHECKPOINT_WAL_BYTES": database,
     "SLICE_RECORDS": compaction,
     "COMMIT_ROWS": commits,
-    "TELL_ENTRIES": position_reports,
+    "TELL_ENTRIES": reports,
     "IMAGE_LIFETIME_S": snapshots,
     "IS_ON": express,
 }

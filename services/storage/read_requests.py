@@ -1,4 +1,4 @@
-"""Questions: requests that change nothing. Each sees the state at its place in the stream.
+"""Requests that change nothing. Each sees the state at its place in the stream.
 
 Small ranges are answered at once. A large one is answered later: `scans` prepares it and a reader thread (`readers`)
 completes it. Compaction waits for scans that need the records it would delete.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Final
 
 from google.protobuf.message import DecodeError, Message
 
@@ -18,28 +19,24 @@ from quorate.storage.db.records import integer_field
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.storage.explore.dispatch import Explorer
 from quorate.storage.machine import txn
-from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.alarms import alarm_response
 from quorate.storage.machine.headers import MALFORMED, UNKNOWN, OutOfSpace, answered, failed
-from quorate.storage.mvcc import hashkv, ranges
+from quorate.storage.machine.state import State
+from quorate.storage.mvcc import ranges
 from quorate.storage.mvcc.key_lists import KeyList
-from quorate.storage.reads.scans import ChunkScan, KeyScan, Scan, Task, Work
+from quorate.storage.reads.readers import range_buckets
+from quorate.storage.reads.scans import ChunkScan, Deferred, KeyScan, Scan, Task
 from quorate.wire import errors, system
 from quorate.wire.backups import unpack_order
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE, Caller
-from quorate.wire.messages import MAIN_SHIFT, Chunk, Op, commands_of
+from quorate.wire.messages import TOMBSTONE, Chunk, Op, commands_of
 from quorate.wire.requests import plain_range_key
 from quorate.wire.v2 import Event, V2Error, Wait
 from quorate.wire.v2 import Request as V2Request
 
-
-class Deferred:
-    """An answer that a reader thread will produce."""
-
-    __slots__ = ("work",)
-
-    def __init__(self, work: Work) -> None:
-        self.work = work
+COUNT_OF_ONE: Final = integer_field(ranges.COUNT_TAG, 1)
+HASH_TAG: Final = b"\x10"  # in HashResponse
 
 
 class Defragment:
@@ -60,17 +57,19 @@ class Compacting:
 Answer = bytes | OutOfSpace | Deferred | Defragment | Compacting | Wait
 
 
-class Questions:
-    """Answers chunks of questions. Results are in order; a Deferred stands in the place of a later answer."""
+class ReadRequests:
+    """Answers chunks of reads. Results are in order; a Deferred stands in the place of a later answer."""
 
-    def __init__(self, applier: Applier) -> None:
-        self._applier = applier
-        self._store = applier.store
-        self._headers = applier.headers
-        self._explorer = Explorer(applier)
-        self.hash_times = hashkv.HashTimes()
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._store = state.store
+        self._headers = state.headers
+        self._explorer = Explorer(state)
+        self.ranges = self.txns = 0
+        # A read of one key takes about as long as measuring it, so it counts as zero in the lowest bucket.
+        self.timed_ranges = 0  # in `range_seconds`, or finished by a reader thread
+        self.range_seconds, self.failed_range_seconds = range_buckets(), range_buckets()
         self.damage: DamagedDatabase | None = None  # found by a backup
-        self._operations_max: int | None = None
         self._commands: dict[int, Callable[[bytes], Answer]] = {
             Op.RANGE: self.range,
             Op.RANGE_CHUNK: lambda body: self._timed(self.range_chunk, body),
@@ -92,8 +91,8 @@ class Questions:
             Op.V2_WAIT: self.v2_wait,
             Op.V2_STATISTICS: self.v2_statistics,
         }
-        auth = applier.auth
-        self._auth_questions: dict[int, Callable[[Caller | None, bytes], Message]] = {
+        auth = state.auth
+        self._auth_reads: dict[int, Callable[[Caller | None, bytes], Message]] = {
             Op.AUTH_STATUS: lambda caller, _body: auth.status(caller),
             Op.USER_GET: auth.user,
             Op.USER_LIST: lambda caller, _body: auth.users(caller),
@@ -104,19 +103,19 @@ class Questions:
     def chunk(self, chunk: Chunk) -> list[Answer]:
         """Answer the commands of a chunk in order."""
         commands = self._commands
-        applier = self._applier
-        judged = applier.auth.enabled
+        state = self._state
+        judged = state.auth.enabled
         results: list[Answer] = []
         for op, identity, body in commands_of(chunk.commands):
             command = commands.get(op)
             try:
                 if judged and identity != NODE:
-                    applier.judge.check(op, identity, body)
+                    state.judge.check(op, identity, body)
                 if command is not None:
                     answer = command(body)
                 elif op == Op.EXPLORE:
                     answer = self._explorer.ask(identity, body)
-                elif op in self._auth_questions:
+                elif op in self._auth_reads:
                     answer = self._ask_auth(op, identity, body)
                 else:
                     results.append(UNKNOWN)
@@ -126,7 +125,7 @@ class Questions:
             except DecodeError:
                 results.append(MALFORMED)
             except DiskFull:  # pending rows could not be written, so they could not be read
-                self._applier.disk_is_full = True
+                self._state.space.on_disk_full()
                 results.append(OutOfSpace())
             else:
                 results.append(answered(answer) if isinstance(answer, bytes) else answer)
@@ -137,31 +136,30 @@ class Questions:
         key = plain_range_key(body)
         if key:
             store = self._store
-            self._applier.counts["range"] += 1
-            record = store.index.newest.get(key, 1)
+            self.ranges += 1
+            record = store.index.newest.get(key, TOMBSTONE)
             header = self._headers.at(store.revision)
-            return header if record & 1 else header + store.blob(record) + b"\x20\x01"
+            return header if record & TOMBSTONE else header + store.blob(record) + COUNT_OF_ONE
         return self._timed(self._range_message, body)
 
     def _timed(self, range_: Callable[[bytes], bytes | Deferred], body: bytes) -> bytes | Deferred:
         """Answer a range and record how long it took. The readers record it for a deferred answer."""
-        times = self._applier.range_times
         began = system.clock.perf_counter()
         try:
             answer = range_(body)
         except CallFailed:
-            times.failed.add(system.clock.perf_counter() - began)
+            self.failed_range_seconds.add(system.clock.perf_counter() - began)
             raise
-        times.measured += 1
+        self.timed_ranges += 1
         if isinstance(answer, bytes):
-            times.good.add(system.clock.perf_counter() - began)
+            self.range_seconds.add(system.clock.perf_counter() - began)
         return answer
 
     def _range_message(self, body: bytes) -> bytes | Deferred:
         request = rpc_pb2.RangeRequest.FromString(body)
         store = self._store
         revision = store.check_revision(request.revision)
-        self._applier.counts["range"] += 1
+        self.ranges += 1
         header = self._headers.at(store.revision)
         if (
             request.keys_only
@@ -195,7 +193,7 @@ class Questions:
         request = rpc_pb2.RangeRequest.FromString(body)
         store = self._store
         revision = store.check_revision(request.revision)
-        self._applier.counts["range"] += 1
+        self.ranges += 1
         header = self._headers.at(store.revision)
         if not ranges.is_large_chunk(store, request, revision):
             with suppress(ranges.TooMuch):
@@ -208,9 +206,9 @@ class Questions:
         """A transaction of compares and ranges."""
         request = rpc_pb2.TxnRequest.FromString(body)
         store = self._store
-        fields = txn.run(store, self._applier.lessor, request)
+        fields = txn.run(store, self._state.lessor, request)
         assert not store.sub, "a transaction that writes has its place in the log"
-        self._applier.counts["txn"] += 1
+        self.txns += 1
         return self._headers.at(store.revision) + fields
 
     # --- the v2 API --------------------------------------------------------------------------------------------------
@@ -218,7 +216,7 @@ class Questions:
     def v2(self, body: bytes) -> bytes:
         """A read of the v2 API's store."""
         try:
-            return self._placed(self._applier.v2_store.do(V2Request.unpack(body)))
+            return self._placed(self._state.v2.do(V2Request.unpack(body)))
         except V2Error as error:
             return error.pack()
 
@@ -226,14 +224,14 @@ class Questions:
         """The first event that a client waits for; the Wait itself if there is none yet."""
         wait = Wait.unpack(body)
         try:
-            event = self._applier.v2_store.wait(wait)
+            event = self._state.v2.wait(wait)
         except V2Error as error:
             return error.pack()
         return wait if event is None else self._placed(event)
 
     def v2_statistics(self, _body: bytes) -> bytes:
         """The counters for /v2/stats/store."""
-        store = self._applier.v2_store
+        store = self._state.v2
         return store.statistics.text(len(store.waits)).encode()
 
     def _placed(self, event: Event) -> bytes:
@@ -245,15 +243,15 @@ class Questions:
 
     def credentials(self, body: bytes) -> bytes:
         """The data that api needs to check a password."""
-        return self._applier.auth.credentials(body.decode()).pack()
+        return self._state.auth.credentials(body.decode()).pack()
 
     def token(self, body: bytes) -> bytes:
         """The caller that a token stands for; empty while auth is disabled."""
-        caller = self._applier.auth.caller_of(body.decode(), int(self._applier.now * 1000))
+        caller = self._state.auth.caller_of(body.decode(), int(self._state.now * 1000))
         return caller.pack() if caller else b""
 
     def _ask_auth(self, op: int, identity: bytes, body: bytes) -> bytes:
-        response = self._auth_questions[op](self._applier.judge.caller(identity), body)
+        response = self._auth_reads[op](self._state.judge.caller(identity), body)
         return self._headers.at(self._store.revision) + response.SerializeToString()
 
     # --- leases and alarms -------------------------------------------------------------------------------------------
@@ -262,11 +260,11 @@ class Questions:
         """LeaseTimeToLive, measured by this member's clock."""
         request = rpc_pb2.LeaseTimeToLiveRequest.FromString(body)
         header = self._headers.at(self._store.revision)
-        lessor = self._applier.lessor
+        lessor = self._state.lessor
         lease = lessor.leases.get(request.ID)
         response = rpc_pb2.LeaseTimeToLiveResponse(ID=request.ID, TTL=-1)
         if lease is not None:
-            response.TTL = max(0, int(lease.remaining(self._applier.now)))
+            response.TTL = max(0, int(lease.remaining(self._state.now)))
             response.grantedTTL = lease.granted_ttl
             if request.keys:
                 response.keys.extend(lessor.keys_of(request.ID))
@@ -275,23 +273,24 @@ class Questions:
     def leases(self, _body: bytes) -> bytes:
         """LeaseLeases."""
         response = rpc_pb2.LeaseLeasesResponse()
-        for lease_id in self._applier.lessor.by_remaining_time():
+        for lease_id in self._state.lessor.by_remaining_time():
             response.leases.add(ID=lease_id)
         return self._headers.at(self._store.revision) + response.SerializeToString()
 
     def alarms(self, body: bytes) -> bytes:
         """Alarm GET. The other actions are commands."""
-        if rpc_pb2.AlarmRequest.FromString(body).action != rpc_pb2.AlarmRequest.GET:
+        request = rpc_pb2.AlarmRequest.FromString(body)
+        if request.action != rpc_pb2.AlarmRequest.GET:
             raise CallFailed(errors.UNKNOWN_METHOD)
-        return self._applier.alarm(body)
+        return self._headers.at(self._store.revision) + alarm_response(self._state.alarms.get(request.alarm))
 
     def out_of_space(self, body: bytes) -> OutOfSpace:
         """An api worker refuses a change for lack of space.
 
         Raise the alarm only if the change does not fit under the quota, not if the disk is full.
         """
-        is_small = bool(body) and int.from_bytes(body, "little") < self._applier.space_left_bytes
-        self._applier.wants_space_alarm |= not is_small
+        if not body or int.from_bytes(body, "little") >= self._state.space.left_bytes:
+            self._state.space.on_quota_reached()
         return OutOfSpace()
 
     # --- maintenance -------------------------------------------------------------------------------------------------
@@ -302,10 +301,10 @@ class Questions:
         response = rpc_pb2.StatusResponse(
             dbSize=database.size_bytes,
             dbSizeInUse=database.size_in_use_bytes,
-            dbSizeQuota=self._applier.quota_bytes or 0,
+            dbSizeQuota=self._state.space.quota_bytes or 0,
             raftAppliedIndex=database.marks.applied_index,
         )
-        for kind, member_id in self._applier.alarms.get(rpc_pb2.NONE):
+        for kind, member_id in self._state.alarms.get(rpc_pb2.NONE):
             response.errors.append(f"memberID:{member_id} alarm:{rpc_pb2.AlarmType.Name(kind)} ")  # type: ignore[arg-type]
         return self._headers.at(self._store.revision) + response.SerializeToString()
 
@@ -334,15 +333,9 @@ class Questions:
 
     def hash(self, _body: bytes) -> Deferred:
         """Hash of the whole history table."""
-        header = self._headers.at(self._store.revision)
-        path = self._store.database.path
-        end = self._store.main << MAIN_SHIFT
-
-        def work() -> bytes:
-            value = hashkv.timed(lambda: hashkv.hash_kv(path, -1, end), self.hash_times.whole_seconds)
-            return header + integer_field(b"\x10", value)
-
-        return Deferred(Task(0, work))
+        revision, hashes = self._store.revision, self._state.hashes
+        header = self._headers.at(revision)
+        return Deferred(Task(0, lambda: header + integer_field(HASH_TAG, hashes.whole(revision))))
 
     def hash_kv(self, body: bytes) -> Deferred:
         """HashKV of the state at a revision."""
@@ -351,12 +344,9 @@ class Questions:
         revision = store.check_revision(request.revision)
         header = self._headers.at(store.revision)
         compact_revision = store.compact_revision
-        path = store.database.path
 
         def work() -> bytes:
-            end = revision + 1 << MAIN_SHIFT
-            seconds = self.hash_times.revision_seconds
-            value = hashkv.timed(lambda: hashkv.hash_kv(path, compact_revision, end), seconds)
+            value = self._state.hashes.up_to(revision, compact_revision)
             response = rpc_pb2.HashKVResponse(hash=value, compact_revision=compact_revision, hash_revision=revision)
             return header + response.SerializeToString()
 

@@ -5,35 +5,38 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from quorate.proto import rpc_pb2
 from quorate.storage.db.vacuum import Vacuum
 from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
-from quorate.storage.mvcc.hashkv import HashTimes
+from quorate.storage.read_requests import ReadRequests
 from quorate.storage.reads.readers import Readers
 
 
-class Stats(Collector):
+class Metrics(Collector):
     """Collects metrics from the parts of the running process."""
 
     def __init__(
         self,
+        state: State,
         applier: Applier,
+        reads: ReadRequests,
         compaction: Compaction,
         readers: Readers,
         vacuum: Vacuum,
-        hash_times: HashTimes,
-        slow_applies: Callable[[], int] = lambda: 0,
+        slow_applies: Callable[[], int],
     ) -> None:
+        self._state = state
         self._applier = applier
+        self._reads = reads
         self._compaction = compaction
         self._readers = readers
         self._vacuum = vacuum
-        self._hash_times = hash_times
         self._slow_applies = slow_applies
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
@@ -59,24 +62,38 @@ class Stats(Collector):
 
     def _mvcc(self) -> Iterator[Metric]:
         prefix = "etcd_mvcc_"
-        database = self._applier.store.database
+        database = self._state.store.database
         for name, text, value in (
             ("db_total_size_in_bytes", "Size of the database file.", database.size_bytes),
             ("db_total_size_in_use_in_bytes", "Of it without free pages.", database.size_in_use_bytes),
             ("db_open_read_transactions", "Reads on reader threads.", self._readers.running),
         ):
             yield GaugeMetricFamily(prefix + name, text, value=value)
-        for name, count in self._applier.counts.items():
+        counts = self._applier.counts
+        for name, count in (counts | {"txn": counts["txn"] + self._reads.txns, "range": self._reads.ranges}).items():
             yield CounterMetricFamily(prefix + name, f"Operations of the kind {name}.", value=count)
 
-        yield self._applier.range_times.metric(self._applier.counts["range"], self._readers.range_seconds)
-        times = self._hash_times
+        yield self._range_durations()
+        times = self._state.hashes
         yield times.whole_seconds.metric(prefix + "hash_duration_seconds", "Hashing everything.")
         yield times.revision_seconds.metric(prefix + "hash_rev_duration_seconds", "Hashing a revision.")
 
+    def _range_durations(self) -> Metric:
+        reads, later = self._reads, self._readers.range_seconds
+        family = HistogramMetricFamily(
+            "etcd_server_range_duration_seconds", "Ranges. Reads of one key count as 0 s.", labels=["success"]
+        )
+        quick = reads.ranges - reads.timed_ranges
+        pairs = zip(reads.range_seconds.cumulated(), later.cumulated(), strict=True)
+        good = [(bound, quick + count + slow) for (bound, count), (_, slow) in pairs]
+        family.add_metric(["true"], good, reads.range_seconds.total + later.total)
+        if (failed := reads.failed_range_seconds).total:
+            family.add_metric(["false"], failed.cumulated(), failed.total)
+        return family
+
     def _debugging(self) -> Iterator[Metric]:
         prefix = "etcd_debugging_mvcc_"
-        store = self._applier.store
+        store = self._state.store
         compaction = self._compaction
         for name, text, value in (
             ("keys_total", "Live keys.", len(store.index.live)),
@@ -93,26 +110,26 @@ class Stats(Collector):
         yield compaction.total_ms.metric(prefix + "db_compaction_total_duration_milliseconds", "A whole compaction.")
 
     def _leases_and_alarms(self) -> Iterator[Metric]:
-        applier = self._applier
-        lessor = applier.lessor
+        state = self._state
+        lessor = state.lessor
         for name, value in (("granted", lessor.granted), ("revoked", lessor.revoked), ("renewed", lessor.renewed)):
             yield CounterMetricFamily(f"etcd_debugging_lease_{name}", f"Leases {name}.", value=value)
         yield lessor.ttls.metric("etcd_debugging_lease_ttl_total", "TTL of leases in seconds.")
         yield CounterMetricFamily("etcd_debugging_server_lease_expired", "Leases expired.", value=lessor.expired)
-        yield GaugeMetricFamily("etcd_debugging_auth_revision", "The auth revision.", value=applier.auth.revision)
+        yield GaugeMetricFamily("etcd_debugging_auth_revision", "The auth revision.", value=state.auth.revision)
         yield GaugeMetricFamily(
-            "etcd_server_quota_backend_bytes", "The quota, 0 for none.", value=applier.quota_bytes or 0
+            "etcd_server_quota_backend_bytes", "The quota, 0 for none.", value=state.space.quota_bytes or 0
         )
         alarms = GaugeMetricFamily(
             "etcd_debugging_server_alarms", "Alarms that are on.", labels=["server_id", "alarm_type"]
         )
-        for kind, member_id in sorted(applier.alarms.active):
+        for kind, member_id in sorted(state.alarms.active):
             alarms.add_metric([f"{member_id:x}", rpc_pb2.AlarmType.DESCRIPTOR.values_by_number[kind].name], 1)
         yield alarms
 
     def _disk(self) -> Iterator[Metric]:
         prefix = "etcd_disk_"
-        database = self._applier.store.database
+        database = self._state.store.database
         yield database.commit_seconds.metric(
             prefix + "backend_commit_duration_seconds", "A transaction of the database."
         )

@@ -1,0 +1,69 @@
+"""The parts of all answers: their limits, the keys that a caller may see, and the time, user and cause of changes."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.proto import explore_pb2 as explore
+from quorate.storage.auth.permissions import IntervalSet
+from quorate.storage.mvcc.moments import Moment, Moments
+from quorate.wire import errors
+from quorate.wire.errors import CallFailed
+from quorate.wire.ranges import OPEN_END, prefix_end
+
+Interval = tuple[bytes, bytes | None]  # first key, first key beyond it or None
+ANSWER_BYTES: Final = 1024 * 1024  # of keys and values; the item that exceeds them is the last one of an answer
+
+
+class Room:
+    """The number of items and bytes that still fit into an answer."""
+
+    def __init__(self, wanted: int, items_max: int) -> None:
+        """`wanted` is the question's limit, 0 for none."""
+        self.items = min(wanted, items_max) if wanted > 0 else items_max
+        self._bytes = ANSWER_BYTES
+
+    @property
+    def is_used_up(self) -> bool:
+        return self.items <= 0 or self._bytes <= 0
+
+    def use(self, size: int) -> None:
+        """Count an item of this many bytes."""
+        self.items -= 1
+        self._bytes -= size
+
+
+class View(NamedTuple):
+    """The parts of an interval that a caller may read. `is_partial` tells whether some of the interval is hidden."""
+
+    parts: list[Interval]
+    is_partial: bool
+
+    @classmethod
+    def of(cls, readable: IntervalSet, begin: bytes, end: bytes | None) -> View:
+        """The view of an interval. PERMISSION_DENIED if the caller may read nothing of it."""
+        parts = readable.within(begin, end)
+        if not parts:
+            raise CallFailed(errors.PERMISSION_DENIED)
+        return cls(parts, parts != [(begin, end)])
+
+
+def end_of(prefix: bytes) -> bytes | None:
+    """The first key after all keys with this prefix, None if there is none."""
+    end = prefix_end(prefix)
+    return None if end == OPEN_END else end
+
+
+def fill_moment(version: explore.Version, moment: Moment) -> None:
+    """Copy the moment of a change, if it was recorded. Who may read a key may see who changed it."""
+    if moment.unix_s:
+        version.unix_s, version.user, version.cause = moment.unix_s, moment.user.decode(), moment.cause
+
+
+def moments_of(moments: Moments, readable: IntervalSet, question: explore.Moments) -> bytes:
+    """The moments of changes that api has already shown to the caller. Only for keys that the caller may read."""
+    found = explore.Answer()
+    for change in question.changes:
+        if readable.covers(change.key, b""):
+            fill_moment(found.versions.add(revision=change.revision), moments.at(change.revision))
+    return found.SerializeToString()
