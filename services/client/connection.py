@@ -18,7 +18,7 @@ from quorate.client.errors import OutcomeUnknownError as OutcomeUnknownError
 from quorate.client.methods import A, Method, Q
 from quorate.client.tls import TlsFiles
 from quorate.client.transport import attempts
-from quorate.client.transport.attempts import FOREVER, RETRY_S, Ask, seconds_until
+from quorate.client.transport.attempts import FOREVER, RETRY_S, Request, seconds_until
 from quorate.client.transport.channel import Call, Lost
 from quorate.client.transport.pool import Pool
 from quorate.proto import rpc_pb2 as rpc
@@ -85,7 +85,7 @@ class Connection:
         while True:
             token = await self.sign_in(deadline)
             try:
-                return await self._ask(method, body, (*_metadata(token), *extra), deadline)
+                return await self._send(method, body, (*_metadata(token), *extra), deadline)
             except EtcdError as error:
                 if not self._is_token_refused(error, token) or refusals == REFUSALS_MAX:
                     raise
@@ -124,11 +124,11 @@ class Connection:
                         return await channel.call(path, (*metadata, *((HAS_LEADER,) if hasleader else ())))
                 await asyncio.sleep(RETRY_S)
 
-    def watching(self, request: rpc.WatchRequest) -> bytes:
+    def encode_watch(self, request: rpc.WatchRequest) -> bytes:
         """Encode a request of a watcher."""
         return request.SerializeToString()
 
-    def watched(self, message: bytes) -> rpc.WatchResponse:
+    def decode_watch(self, message: bytes) -> rpc.WatchResponse:
         """Decode a response to a watcher."""
         return rpc.WatchResponse.FromString(message)
 
@@ -178,11 +178,11 @@ class Connection:
         except TimeoutError:
             raise errors.ConnectError(self._pool().reasons()) from None
 
-    async def _ask(self, method: Method[Q, A], body: bytes, metadata: Metadata, deadline: float) -> A:
-        ask = Ask(method.path, body, metadata, method.is_stream)
-        bring = attempts.read if method.is_read else attempts.write
+    async def _send(self, method: Method[Q, A], body: bytes, metadata: Metadata, deadline: float) -> A:
+        request = Request(method.path, body, metadata, method.is_stream)
+        attempt = attempts.read if method.is_read else attempts.write
         try:
-            return method.decode(await bring(self._pool(), ask, deadline))
+            return method.decode(await attempt(self._pool(), request, deadline))
         except DecodeError:
             raise EtcdError(errors.INTERNAL, "the server's answer is no message of etcd's API") from None
         except EtcdError:
@@ -195,7 +195,7 @@ class Connection:
         while True:
             try:
                 return (
-                    await self._ask(methods.AUTHENTICATE, request.SerializeToString(), (API_VERSION,), deadline)
+                    await self._send(methods.AUTHENTICATE, request.SerializeToString(), (API_VERSION,), deadline)
                 ).token
             except EtcdError as error:
                 if error.text == errors.AUTH_NOT_ENABLED_TEXT:

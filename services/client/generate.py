@@ -51,11 +51,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m quorate.client.generate", description=__doc__)
     parser.add_argument("--check", action="store_true", help="change nothing, fail on a difference")
     only_check = parser.parse_args().check
-    status = _settle(TARGET, generated(), only_check)
-    return _settle(PAGE, reference(), only_check) or status
+    status = _write_or_check(TARGET, generated(), only_check)
+    return _write_or_check(PAGE, reference(), only_check) or status
 
 
-def _settle(target: Path, fresh: str, only_check: bool) -> int:
+def _write_or_check(target: Path, fresh: str, only_check: bool) -> int:
     if only_check and (not target.exists() or fresh != target.read_text()):
         print(f"{target.name} is not what its sources say", file=sys.stderr)
         return 1

@@ -15,7 +15,7 @@ from quorate.client.txn import Txn
 from quorate.proto.kv_pb2 import Event
 
 LIMIT: Final = 100
-ASK_AGAIN_S: Final = 0.05
+POLL_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ async def _follow(
     if start > until:
         return
     quiet = 0
-    async with client.watch(key, start_revision=start, timeout_s=ASK_AGAIN_S) as watch:
+    async with client.watch(key, start_revision=start, timeout_s=POLL_S) as watch:
         while quiet < 2:
             try:
                 response = await anext(watch)
@@ -73,7 +73,7 @@ async def _follow(
                     return
             if not response.events and response.header.revision >= until and not last_revision:
                 quiet += 1
-                await asyncio.sleep(ASK_AGAIN_S)
+                await asyncio.sleep(POLL_S)
                 await watch.request_progress()
 
 

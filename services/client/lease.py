@@ -57,14 +57,14 @@ class AsyncLease:
     client.
     """
 
-    def __init__(self, connection: Connection, lease_id: int, ttl_s: int, asked_at: float | None = None) -> None:
+    def __init__(self, connection: Connection, lease_id: int, ttl_s: int, sent_at: float | None = None) -> None:
         self.lease_id = lease_id
         self.ttl_s = ttl_s  # as granted
         self.lost = asyncio.Event()
         self.held: dict[bytes, int] = {}  # create revisions of the locks and leaderships on this lease, by key
         self.leaving: dict[bytes, asyncio.Task[None]] = {}  # running deletions of places that were given up
         self._connection = connection
-        self._valid_until = (now() if asked_at is None else asked_at) + ttl_s
+        self._valid_until = (now() if sent_at is None else sent_at) + ttl_s
         self._renewing = asyncio.create_task(self._renew())
         self._expiry = asyncio.get_running_loop().call_soon(self._expire)
         self._renewing.add_done_callback(self._end)
@@ -78,7 +78,7 @@ class AsyncLease:
         request = rpc.LeaseGrantRequest(TTL=ttl_s, ID=lease_id)
         deadline = connection.deadline(timeout_s)
         while True:
-            asked = now()
+            sent_at = now()
             try:
                 granted = await connection.call(methods.LEASE_GRANT, request, seconds_until(deadline))
             except OutcomeUnknownError:
@@ -86,7 +86,7 @@ class AsyncLease:
                     raise
                 await asyncio.sleep(RETRY_S)
             else:
-                return cls(connection, granted.ID, granted.TTL, asked)
+                return cls(connection, granted.ID, granted.TTL, sent_at)
 
     async def __aenter__(self) -> Self:
         return self

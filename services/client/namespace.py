@@ -126,11 +126,11 @@ class NamespacedConnection(Connection):
     ) -> AsyncIterator[T]:
         return await self._outer.download(path, request, decode, timeout_s)
 
-    def watching(self, request: rpc.WatchRequest) -> bytes:
-        return self._outer.watching(self._prefixed(request))
+    def encode_watch(self, request: rpc.WatchRequest) -> bytes:
+        return self._outer.encode_watch(self._prefixed(request))
 
-    def watched(self, message: bytes) -> rpc.WatchResponse:
-        answer = self._outer.watched(message)
+    def decode_watch(self, message: bytes) -> rpc.WatchResponse:
+        answer = self._outer.decode_watch(message)
         self._space.strip(answer)
         return answer
 

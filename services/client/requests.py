@@ -251,7 +251,7 @@ class AsyncRequests:
         update = Update([key])
         answer = await self.commit(update.reading(), timeout_s=timeout_s)
         while True:
-            update.take(answer)
+            update.load(answer)
             ((name, value),) = update.values.items()
             number = int(value or 0) + by
             answer = await self.commit(update.writing({name: str(number)}), timeout_s=timeout_s)
@@ -273,7 +273,7 @@ class AsyncRequests:
         update = Update([keys] if isinstance(keys, (str, bytes)) else keys)
         answer = await self.commit(update.reading(), timeout_s=timeout_s)
         while True:
-            update.take(answer)
+            update.load(answer)
             answer = await self.commit(update.writing(change(update.values)), timeout_s=timeout_s)
             if answer.succeeded:
                 return answer.header.revision
@@ -327,7 +327,7 @@ class AsyncRequests:
 
 
 class Update:
-    """One update of some keys. Commit `reading`, pass the answer to `take`, commit `writing`; repeat until that
+    """One update of some keys. Commit `reading`, pass the answer to `load`, commit `writing`; repeat until that
     succeeds.
     """
 
@@ -340,7 +340,7 @@ class Update:
         """A transaction that reads all keys at one revision."""
         return Txn().then(*(txn.get(key) for key in self._keys))
 
-    def take(self, answer: rpc.TxnResponse) -> None:
+    def load(self, answer: rpc.TxnResponse) -> None:
         """Store the keys' values, None for an absent key."""
         for key, response in zip(self._keys, answer.responses, strict=True):
             kvs = response.response_range.kvs

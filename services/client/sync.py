@@ -109,7 +109,7 @@ class Client(Calls):
         update = Update([keys] if isinstance(keys, (str, bytes)) else keys)
         answer = self.commit(update.reading(), timeout_s=timeout_s)
         while True:
-            update.take(answer)
+            update.load(answer)
             answer = self.commit(update.writing(change(update.values)), timeout_s=timeout_s)
             if answer.succeeded:
                 return answer.header.revision

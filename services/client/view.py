@@ -167,7 +167,7 @@ class AsyncView(Mapping[str, bytes]):
             except CompactedError:
                 continue
             self._read_at = first.header
-            self._tell(self._copy.replace(kvs, revision))
+            self._notify(self._copy.replace(kvs, revision))
             return
 
     async def _follow(self) -> None:
@@ -177,7 +177,7 @@ class AsyncView(Mapping[str, bytes]):
                 create.key, create.range_end = prefix_range(self._prefix)
                 async with AsyncWatch(self._client.connection, create, after=self._read_at) as watch:
                     async for response in watch:
-                        self._tell(self._copy.apply(response.events, response.header.revision))
+                        self._notify(self._copy.apply(response.events, response.header.revision))
                 self._fail(ClosedError())
                 return
             except CompactedError:
@@ -198,7 +198,7 @@ class AsyncView(Mapping[str, bytes]):
                 self._fail(error)
                 return False
 
-    def _tell(self, changes: list[Change]) -> None:
+    def _notify(self, changes: list[Change]) -> None:
         for change in changes:
             for callback in self._callbacks:
                 try:

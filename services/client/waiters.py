@@ -79,16 +79,16 @@ class Queue:
         lease = self._lease
         while (leaving := lease.leaving.get(self.key)) is not None:  # it would delete the key of this attempt
             await asyncio.wait((leaving,))
-        standing = asyncio.create_task(self._stand(value))
+        enqueued = asyncio.create_task(self._enqueue(value))
         try:
-            hold, is_first, kept = await asyncio.shield(standing)
+            hold, is_first, kept = await asyncio.shield(enqueued)
             if kept is not None and kept != value:
                 await self.update(hold, value)
             if not is_first:
                 hold = await self._wait(hold)
         except (Exception, asyncio.CancelledError):  # whatever the reason, an abandoned place would block all others
             leaving = lease.leaving[self.key] = asyncio.create_task(
-                self._give_up(standing, lease.leaving.get(self.key))
+                self._give_up(enqueued, lease.leaving.get(self.key))
             )
             await asyncio.wait((leaving,), timeout=LEAVING_S)
             raise
@@ -98,16 +98,16 @@ class Queue:
         return hold
 
     async def _give_up(
-        self, standing: Awaitable[tuple[Hold, bool, bytes | None]], earlier: Awaitable[None] | None
+        self, enqueued: Awaitable[tuple[Hold, bool, bytes | None]], earlier: Awaitable[None] | None
     ) -> None:
         """Delete the place of a failed attempt, unless another attempt holds it. Retries while the lease is alive."""
         try:
             if earlier is not None:
                 await earlier
             with suppress(EtcdError):
-                hold, _, _ = await standing
+                hold, _, _ = await enqueued
                 if self._lease.held.get(self.key) != hold.create_revision:
-                    await self._insist(methods.TXN, _deleting(hold))
+                    await self._retry(methods.TXN, _deleting(hold))
         finally:
             if self._lease.leaving.get(self.key) is asyncio.current_task():
                 del self._lease.leaving[self.key]
@@ -126,14 +126,14 @@ class Queue:
         """The holder's key, if there is one."""
         return await self._connection.call(methods.RANGE, self._oldest())
 
-    async def _stand(self, value: bytes) -> tuple[Hold, bool, bytes | None]:
+    async def _enqueue(self, value: bytes) -> tuple[Hold, bool, bytes | None]:
         request = (
             txn.Txn()
             .when(txn.create_revision(self.key).equals(0))
             .then(txn.put(self.key, value, self._lease.lease_id), txn.reading(self._oldest()))
             .otherwise(txn.get(self.key), txn.reading(self._oldest()))
         )
-        answer = await self._insist(methods.TXN, request.request)  # the condition makes a retry harmless
+        answer = await self._retry(methods.TXN, request.request)  # the condition makes a retry harmless
         created, kept = answer.header.revision, None
         if not answer.succeeded:
             own = answer.responses[0].response_range.kvs[0]
@@ -154,7 +154,7 @@ class Queue:
             for task in (waiting, losing):
                 task.cancel()
             await asyncio.gather(waiting, losing, return_exceptions=True)
-        own = await self._insist(methods.RANGE, RangeRequest(key=self.key))
+        own = await self._retry(methods.RANGE, RangeRequest(key=self.key))
         if not own.kvs or own.kvs[0].create_revision != hold.create_revision:
             raise LeaseExpiredError(EXPIRED_TEXT)
         return replace(hold, header=own.header)
@@ -168,7 +168,7 @@ class Queue:
             sort_target=RangeRequest.CREATE,
             max_create_revision=created - 1,
         )  # with the value: etcd 3.7 omits the lease if only keys are read
-        while (found := await self._insist(methods.RANGE, request)).kvs:
+        while (found := await self._retry(methods.RANGE, request)).kvs:
             if not found.kvs[0].lease:
                 key, name = as_text(found.kvs[0].key), as_text(self.prefix[:-1])
                 text = (
@@ -178,7 +178,7 @@ class Queue:
             with suppress(CompactedError):  # read again
                 await wait_deleted(self._connection, found.kvs[0].key, found.header.revision + 1)
 
-    async def _insist(self, method: Method[Q, A], request: Q) -> A:
+    async def _retry(self, method: Method[Q, A], request: Q) -> A:
         """Retry a call until it is answered, as long as the lease is alive."""
         while True:
             self._lease.check()

@@ -8,7 +8,7 @@ from typing import Final, Self
 from quorate.client import errors, methods
 from quorate.client.connection import Connection
 from quorate.client.errors import ClosedError, CompactedError, EtcdError, LateError, RestoredError
-from quorate.client.transport.channel import Call, is_passing
+from quorate.client.transport.channel import Call, is_transient
 from quorate.proto.rpc_pb2 import (
     RangeRequest,
     ResponseHeader,
@@ -52,7 +52,7 @@ class AsyncWatch:
         self._timeout_s = timeout_s
         self._call: Call | None = None
         self._closed = False
-        self._tells_progress = create.progress_notify
+        self._reports_progress = create.progress_notify
         # The server reports progress at intervals, so that a quiet watcher does not fall behind a compaction.
         self._create.progress_notify = True
 
@@ -102,11 +102,11 @@ class AsyncWatch:
                 continue
             if message is None:
                 await self._lost(EtcdError(errors.UNAVAILABLE, "the stream has ended"))
-            elif (response := await self._take(self._connection.watched(message))) is not None:
+            elif (response := await self._accept(self._connection.decode_watch(message))) is not None:
                 return response
         return None
 
-    async def _take(self, response: WatchResponse) -> WatchResponse | None:
+    async def _accept(self, response: WatchResponse) -> WatchResponse | None:
         """The response, if it is meant for the reader."""
         if response.canceled:
             await self._canceled(response)
@@ -125,7 +125,7 @@ class AsyncWatch:
             # An answer to request_progress. etcd before 3.4.25 and 3.5.8 may send it ahead of events (etcd #15220).
             return response
         self._create.start_revision = max(self._create.start_revision, response.header.revision + 1)
-        return response if self._tells_progress else None
+        return response if self._reports_progress else None
 
     async def _has_same_history(self, header: ResponseHeader) -> bool:
         """Check the member of a new stream. False, without a stream, if the cluster cannot answer now."""
@@ -155,7 +155,7 @@ class AsyncWatch:
             call.cancel()
             raise ClosedError
         self._call = call
-        call.send(self._connection.watching(WatchRequest(create_request=self._create)))
+        call.send(self._connection.encode_watch(WatchRequest(create_request=self._create)))
         return call
 
     async def _canceled(self, response: WatchResponse) -> None:
@@ -179,7 +179,7 @@ class AsyncWatch:
         if error.text == errors.LEARNER_TEXT:
             resumes = len(self._connection.endpoints) > 1
         else:
-            resumes = is_passing(error) or error.code == errors.INTERNAL or isinstance(error, LateError)
+            resumes = is_transient(error) or error.code == errors.INTERNAL or isinstance(error, LateError)
         if not resumes and not self._connection.forget_token(error):
             raise error
         await asyncio.sleep(REOPEN_S)

@@ -31,7 +31,7 @@ OF_V2: Final = {  # commands of etcdctl for the v2 API, and of other programs ->
 }
 
 
-class _Explained(cobra.Command):
+class _ShortHelp(cobra.Command):
     """Help without the twenty global flags, which `options` lists."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -48,7 +48,7 @@ class _Explained(cobra.Command):
         formatter.write_text(f'Use "{PROGRAM} options" for the global flags, which every command has.')
 
 
-class Command(_Explained):
+class Command(_ShortHelp):
     """A command with the global flags. It accepts any number of words and checks their number itself."""
 
     def __init__(self, name: str, usage: str, parameters: Sequence[click.Parameter], **rest: Any) -> None:
@@ -93,7 +93,7 @@ class _DashKeeper(Command):
         return rest
 
 
-class Group(_Explained, cobra.Group):
+class Group(_ShortHelp, cobra.Group):
     """A group of commands with the global flags."""
 
     def __init__(self, *args: Any, **rest: Any) -> None:
@@ -116,7 +116,7 @@ class LazyGroup(Group):
     def __init__(self, *args: Any, sections: Mapping[str, Mapping[str, tuple[str, str]]], **rest: Any) -> None:
         super().__init__(*args, **rest)
         self._sections = sections
-        self._lazy = {name: place for section in sections.values() for name, place in section.items()}
+        self._lazy = {name: path for section in sections.values() for name, path in section.items()}
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted(self._lazy)
@@ -131,7 +131,7 @@ class LazyGroup(Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         for heading, commands in self._sections.items():
             with formatter.section(heading):
-                formatter.write_dl([(name, about) for name, (_place, about) in commands.items()], col_max=14)
+                formatter.write_dl([(name, about) for name, (_path, about) in commands.items()], col_max=14)
 
 
 class FileCommand(cobra.Command):

@@ -7,7 +7,6 @@ BAD_CONNECTION: Final = 2
 INVALID_INPUT: Final = 3
 BAD_FEATURE: Final = 4
 INTERRUPTED: Final = 5
-IO: Final = 6
 BAD_ARGUMENTS: Final = 128
 KILLED: Final = 255  # the command run by `lock` was ended by a signal; Go returns -1 for that
 

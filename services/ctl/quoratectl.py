@@ -15,7 +15,7 @@ from quorate.node.process.default_signals import end_on_signals
 from quorate.node.settings.cobra import BadWord
 from quorate.node.settings.spelling import meant
 
-SECTIONS: Final = {  # heading of the help -> command -> (its place, one line of help)
+SECTIONS: Final = {  # heading of the help -> command -> (module:attribute, one line of help)
     "Key-value commands": {
         "compaction": ("quorate.ctl.admin.maintenance:compaction", "Forgets the history before a revision"),
         "del": ("quorate.ctl.keys.kv:delete", "Removes a key or a range of keys"),
@@ -42,7 +42,7 @@ SECTIONS: Final = {  # heading of the help -> command -> (its place, one line of
         "endpoint": ("quorate.ctl.admin.endpoint:endpoint", "Endpoint related commands"),
         "member": ("quorate.ctl.admin.member:member", "Membership related commands"),
         "move-leader": ("quorate.ctl.admin.maintenance:move_leader", "Hands leadership to another member"),
-        "snapshot": ("quorate.ctl.admin.snapshot:snapshot", "Saves an image of a member's database"),
+        "snapshot": ("quorate.ctl.admin.snapshot:snapshot", "Saves a backup of a member's database"),
     },
     "Concurrency commands": {
         "elect": ("quorate.ctl.keys.lock:elect", "Takes part in a leader election or observes it"),
@@ -62,7 +62,7 @@ SECTIONS: Final = {  # heading of the help -> command -> (its place, one line of
         "version": ("quorate.ctl.admin.about:version", "Prints the version of quoratectl"),
     },
 }
-COMMANDS: Final = {name: place for section in SECTIONS.values() for name, place in section.items()}
+COMMANDS: Final = {name: path for section in SECTIONS.values() for name, path in section.items()}
 
 cli = LazyGroup(PROGRAM, sections=SECTIONS, help="A command line client for Quorate and etcd.")
 cli.own = frozenset(SECTIONS["Exploring commands"])

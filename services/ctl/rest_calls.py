@@ -42,7 +42,7 @@ class Rest:
         self._token = settings.auth_jwt_token
         user, password = credentials(settings.user, settings.password, settings.prompt)
         if user:
-            session = self.ask("POST", "/session", body={"name": user, "password": password or ""})
+            session = self.request("POST", "/session", body={"name": user, "password": password or ""})
             self._token = session["token"]
 
     def get(self, path: str, **parameters: Any) -> Answer:
@@ -51,9 +51,9 @@ class Rest:
             name.rstrip("_"): value for name, value in parameters.items() if value not in (None, "", b"", False, 0)
         }
         query = urlencode({name: _written(value) for name, value in given.items()}, quote_via=quote)
-        return self.ask("GET", f"{path}?{query}" if query else path)
+        return self.request("GET", f"{path}?{query}" if query else path)
 
-    def ask(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> Answer:
+    def request(self, method: str, path: str, body: Any = None, accept: str = "application/json") -> Answer:
         """Send a request and decode the JSON answer."""
         try:
             answer = json.loads(self.read(method, path, body, accept))

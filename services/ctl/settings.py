@@ -252,10 +252,10 @@ def credentials(user: str, password: str, prompt: str = "Password: ") -> tuple[s
     if password:
         return user, password
     name, colon, inline = user.partition(":")
-    return name, inline if colon else ask_password(prompt)
+    return name, inline if colon else prompt_password(prompt)
 
 
-def ask_password(prompt: str) -> str:
+def prompt_password(prompt: str) -> str:
     """Read a password from the terminal, or a line of standard input if there is no terminal."""
     if sys.stdin.isatty():
         import getpass

@@ -67,8 +67,8 @@ async def join(registry: Registry, member_id: str, contents: str) -> str:
     while len(members.members) < size:
         log.info("waiting for members on the discovery service", needed=size - len(members.members))
         moment = members.moment
-        news = await persistently(lambda moment=moment: registry.newcomers(moment))  # type: ignore[misc]
-        members = Listing(merged((*members.members, *news.members)), news.moment)
+        changes = await persistently(lambda moment=moment: registry.newcomers(moment))  # type: ignore[misc]
+        members = Listing(merged((*members.members, *changes.members)), changes.moment)
     return initial_cluster(members.members[:size])
 
 
@@ -113,12 +113,12 @@ def initial_cluster(members: Iterable[Registered]) -> str:
     return text
 
 
-async def persistently(ask: Callable[[], Awaitable[T]]) -> T:
+async def persistently(call: Callable[[], Awaitable[T]]) -> T:
     """Retry the request until the service answers."""
     retries = 0
     while True:
         try:
-            return await ask()
+            return await call()
         except ServiceLost as reason:
             pause_s = 2 ** min(retries, BACKOFF_EXPONENT_MAX)
             retries += 1

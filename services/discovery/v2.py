@@ -35,14 +35,14 @@ class V2Registry:
         try:
             document, _ = await self._get(f"{self._url}/{CONFIG}/size")
         except HTTPError as error:
-            _judge(error, HTTPStatus.NOT_FOUND, SIZE_NOT_FOUND)
+            _raise_for(error, HTTPStatus.NOT_FOUND, SIZE_NOT_FOUND)
         return size_of(document)
 
     async def listing(self) -> Listing:
         try:
             document, index = await self._get(self._url)
         except HTTPError as error:
-            _judge(error, HTTPStatus.NOT_FOUND, SIZE_NOT_FOUND)
+            _raise_for(error, HTTPStatus.NOT_FOUND, SIZE_NOT_FOUND)
         return listing_of(document, index)
 
     async def register(self, member_id: str, contents: str) -> None:
@@ -52,15 +52,15 @@ class V2Registry:
         try:
             await asyncio.to_thread(self._open, request, REQUEST_S)
         except HTTPError as error:
-            _judge(error, HTTPStatus.PRECONDITION_FAILED, DUPLICATE)
+            _raise_for(error, HTTPStatus.PRECONDITION_FAILED, DUPLICATE)
 
     async def newcomers(self, moment: int) -> Listing:
         query = urlencode({"wait": "true", "recursive": "true", "waitIndex": moment + 1})
         try:
             document, _ = await self._get(f"{self._url}?{query}", WATCH_S)
         except HTTPError as error:
-            _judge(error, 0, "")
-        return news_of(document, moment)
+            _raise_for(error, 0, "")
+        return changes_of(document, moment)
 
     async def _get(self, url: str, timeout_s: float = REQUEST_S) -> Answer:
         return await asyncio.to_thread(self._open, Request(url), timeout_s)  # noqa: S310 - the operator's URL
@@ -96,7 +96,7 @@ def listing_of(document: dict[str, Any], index: int) -> Listing:
     return _read(lambda: Listing(_members(document["node"].get("nodes", [])), index))
 
 
-def news_of(document: dict[str, Any], moment: int) -> Listing:
+def changes_of(document: dict[str, Any], moment: int) -> Listing:
     """Members that registered after `moment`."""
 
     def read() -> Listing:
@@ -124,7 +124,7 @@ def _members(nodes: list[dict[str, Any]]) -> tuple[Registered, ...]:
     )
 
 
-def _judge(error: HTTPError, status: int, sentence: str) -> NoReturn:
+def _raise_for(error: HTTPError, status: int, sentence: str) -> NoReturn:
     """Raise DiscoveryFailed for a rejection that the operator must know about, else ServiceLost, which is retried."""
     if error.code == status:
         raise DiscoveryFailed(sentence) from error

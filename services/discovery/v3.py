@@ -29,7 +29,7 @@ class V3Registry:
         try:
             found = await self._client.get(self._size_key)
         except EtcdError as error:
-            _judge(error)
+            _raise_for(error)
         if not found.kvs:
             raise DiscoveryFailed(SIZE_NOT_FOUND)
         return found.kvs[0].value.decode(errors="replace")
@@ -38,14 +38,14 @@ class V3Registry:
         try:
             found = await self._client.get_prefix(self._members)
         except EtcdError as error:
-            _judge(error)
+            _raise_for(error)
         return Listing(tuple(self._registered(kv) for kv in found.kvs), found.header.revision)
 
     async def register(self, member_id: str, contents: str) -> None:
         try:
             await self._client.put(f"{self._members}{member_id}", contents)
         except EtcdError as error:
-            _judge(error)
+            _raise_for(error)
 
     async def newcomers(self, moment: int) -> Listing:
         try:
@@ -55,7 +55,7 @@ class V3Registry:
                     if puts:
                         return Listing(tuple(map(self._registered, puts)), puts[-1].mod_revision)
         except EtcdError as error:
-            _judge(error)
+            _raise_for(error)
         raise ServiceLost("the watch has ended")
 
     def _registered(self, kv: KeyValue) -> Registered:
@@ -90,7 +90,7 @@ def client(config: Config) -> AsyncClient:
     )
 
 
-def _judge(error: EtcdError) -> NoReturn:
+def _raise_for(error: EtcdError) -> NoReturn:
     """Choose the error as etcd does: temporary failures are retried, rejections are final."""
     if error.code in PASSING:
         raise ServiceLost(error.text) from error

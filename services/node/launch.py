@@ -85,7 +85,7 @@ def _refuse(sentence: str) -> NoReturn:
 def _command_line(arguments: list[str]) -> flags.CommandLine:
     try:
         line = flags.parse_arguments(AS_FLAGS.get(" ".join(arguments), arguments))
-    except flags.HelpAsked:
+    except flags.HelpRequested:
         _say(usage.help_text())
     except flags.UsageError as error:
         sys.stderr.write(f"{error}\n{usage.USAGE}")

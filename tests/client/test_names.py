@@ -1,4 +1,4 @@
-"""Names that release 0.1.0 had in submodules of quorate.client can still be imported from there."""
+"""The names that releases 0.1.0 and 0.2.0 documented or exported can still be imported from the same modules."""
 
 import importlib
 import subprocess
@@ -9,21 +9,39 @@ import pytest
 
 from quorate.client import EtcdError, TlsFiles
 
-NAMES = (
-    "aio.ChannelOptions",
-    "aio.TlsFiles",
-    "aio.Txn",
-    "connection.OutcomeUnknownError",
-    "endpoints.ChannelOptions",
-    "endpoints.TlsFiles",
-    "lease.KeepAlive",
-    "methods.LEASE_KEEP_ALIVE_PATH",
-    "sync.ChannelOptions",
-    "sync.TlsFiles",
-    "sync.Txn",
-    "tls.EtcdError",
-    "tls.TlsFiles",
-)
+NAMES = {
+    "": (
+        "FROM_KEY AccessError AsyncClient Change ChannelOptions Client ClosedError CompactedError "
+        "ConnectError EndpointError EtcdError ForkedError LateError LeaseExpiredError NoEndpointsError "
+        "NotLeaderError OutcomeUnknownError TlsFiles Txn prefix_end "
+    ),
+    "aio": "AsyncClient ChannelOptions TlsFiles Txn",
+    "connection": "OutcomeUnknownError",
+    "election": "AsyncElection",
+    "endpoints": "ChannelOptions TlsFiles",
+    "errors": (
+        "EtcdError NoEndpointsError EndpointError LateError ConnectError AccessError ClosedError "
+        "ForkedError OutcomeUnknownError CompactedError LeaseExpiredError NotLeaderError "
+    ),
+    "history": "Version",
+    "lease": "AsyncLease KeepAlive",
+    "lock": "AsyncLock",
+    "methods": (
+        "Method RANGE PUT DELETE_RANGE TXN COMPACT LEASE_GRANT LEASE_REVOKE LEASE_TIME_TO_LIVE "
+        "LEASE_KEEP_ALIVE LEASE_LEASES MEMBER_ADD MEMBER_REMOVE MEMBER_UPDATE MEMBER_LIST MEMBER_PROMOTE "
+        "ALARM STATUS DEFRAGMENT HASH HASH_KV MOVE_LEADER DOWNGRADE AUTH_ENABLE AUTH_DISABLE AUTH_STATUS "
+        "AUTHENTICATE USER_ADD USER_GET USER_LIST USER_DELETE USER_CHANGE_PASSWORD USER_GRANT_ROLE "
+        "USER_REVOKE_ROLE ROLE_ADD ROLE_GET ROLE_LIST ROLE_DELETE ROLE_GRANT_PERMISSION "
+        "ROLE_REVOKE_PERMISSION WATCH_PATH LEASE_KEEP_ALIVE_PATH SNAPSHOT_PATH wants_leader "
+    ),
+    "ranges": "FROM_KEY Key prefix_end prefix_range",
+    "sync": "ChannelOptions Client Election Lease Lock TlsFiles Txn View Watch",
+    "tls": "EtcdError TlsFiles",
+    "txn": "Txn Number Value version create_revision mod_revision lease value put get reading delete nested",
+    "view": "AsyncView Change",
+    "waiters": "Hold",
+    "watching": "AsyncWatch",
+}
 
 
 def test_tls_files_still_make_credentials_for_grpcio():
@@ -34,10 +52,10 @@ def test_tls_files_still_make_credentials_for_grpcio():
         files.trusting("a")
 
 
-@pytest.mark.parametrize("name", NAMES)
-def test_name_of_the_first_release_is_in_its_old_module(name):
-    module, attribute = name.split(".")
-    assert hasattr(importlib.import_module(f"quorate.client.{module}"), attribute)
+@pytest.mark.parametrize("module", NAMES)
+def test_released_names_are_in_their_modules(module):
+    imported = importlib.import_module(f"quorate.client.{module}".rstrip("."))
+    assert [name for name in NAMES[module].split() if not hasattr(imported, name)] == []
 
 
 def test_submodules_are_attributes_of_the_package_before_their_import():

@@ -150,14 +150,14 @@ def test_other_keys_below_a_locks_name_cause_an_error(client: Client) -> None:
 
 
 def test_an_attempt_that_times_out_before_its_answer_leaves_no_place(client, monkeypatch):
-    stand, answered = Queue._stand, threading.Event()
+    stand, answered = Queue._enqueue, threading.Event()
 
     async def late(queue, value):
         place = await stand(queue, value)
         await asyncio.to_thread(answered.wait, 30)
         return place
 
-    monkeypatch.setattr(Queue, "_stand", late)
+    monkeypatch.setattr(Queue, "_enqueue", late)
     with client.lease(60) as lease:
         with pytest.raises(LateError):
             client.lock_on("abandoned", lease).acquire(timeout_s=0.3)

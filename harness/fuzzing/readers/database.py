@@ -20,7 +20,7 @@ from harness.fuzzing.octets import Octets
 from quorate.consensus.start import restored_log as new_log
 from quorate.ctl.files import backup
 from quorate.ctl.files.bbolt import BboltError
-from quorate.ctl.files.restore import Wishes, restore
+from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, kv_pb2
@@ -166,7 +166,7 @@ def _restored(path: Path) -> None:
     target = scratch.directory() / "data"
     shutil.rmtree(target, ignore_errors=True)
     config = Config(data_dir=str(target))
-    restore(path, config, Wishes(skip_hash_check=True, bump_revision=1000, mark_compacted=True))
+    restore(path, config, RestoreOptions(skip_hash_check=True, bump_revision=1000, mark_compacted=True))
     with closing(schema.open_reader(config.database_path)) as connection:
         assert connection.execute("SELECT count(*) FROM alarm").fetchone() == (0,), "SQL of the file was executed"
     _work(config.database_path)

@@ -20,7 +20,7 @@ from quorate.ctl.keys import txn
 from quorate.discovery import registry, v2
 from quorate.discovery.failures import DiscoveryFailed, ServiceLost
 from quorate.node.settings import flags, go_values, sources, validation
-from quorate.node.settings.flags import HelpAsked, UsageError
+from quorate.node.settings.flags import HelpRequested, UsageError
 from quorate.node.settings.sources import Conflict
 from quorate.node.settings.validation import Invalid
 
@@ -87,7 +87,7 @@ def _discovery(content: bytes) -> None:
     except ValueError:
         return
     found = []
-    for read in (v2.size_of, lambda one: v2.listing_of(one, 5), lambda one: v2.news_of(one, 5)):
+    for read in (v2.size_of, lambda one: v2.listing_of(one, 5), lambda one: v2.changes_of(one, 5)):
         try:
             found.append(read(document))
         except ServiceLost:
@@ -141,7 +141,7 @@ def _odd_documents(content: bytes) -> None:
     read(json.dumps(odd(octets, document)).encode())
 
 
-SETTINGS_REFUSALS: Final = (Invalid, Conflict, UsageError, HelpAsked)
+SETTINGS_REFUSALS: Final = (Invalid, Conflict, UsageError, HelpRequested)
 READERS: Final[tuple[tuple[Callable[[bytes], None], tuple[type[Exception], ...]], ...]] = (
     (_from_file, SETTINGS_REFUSALS),
     (_from_words, SETTINGS_REFUSALS),
@@ -196,7 +196,7 @@ def run(data: bytes) -> bool:
     except UnicodeError as error:
         raise AssertionError("a refusal that is no sentence") from error
     except refusals as refusal:
-        if not str(refusal) and not isinstance(refusal, HelpAsked):
+        if not str(refusal) and not isinstance(refusal, HelpRequested):
             raise AssertionError("a refusal without a sentence") from refusal
         return False
     return True

@@ -67,7 +67,7 @@ class View(Mapping[str, bytes], Bound):
         Bound.__init__(self, portal)
         self._view = view
         self._changed = threading.Condition()
-        self._wakings = 0
+        self._wakeups = 0
         self._callbacks: ThreadPoolExecutor | None = None
 
     def __enter__(self) -> Self:
@@ -128,7 +128,7 @@ class View(Mapping[str, bytes], Bound):
         """
         if self._callbacks is None:
             self._callbacks = ThreadPoolExecutor(1, "quorate-view")
-        self._view.on_change(_elsewhere(self._callbacks, callback))
+        self._view.on_change(_in_thread(self._callbacks, callback))
         return callback
 
     def wait_until(self, condition: Callable[[Self], T], timeout_s: float | None = None) -> T:
@@ -136,17 +136,17 @@ class View(Mapping[str, bytes], Bound):
         self._check_process()
         deadline = None if timeout_s is None else time.monotonic() + timeout_s
         while True:
-            seen = self._wakings
+            seen = self._wakeups
             if result := condition(self):
                 return result
             left_s = None if deadline is None else max(deadline - time.monotonic(), 0.0)
             with self._changed:
-                if self._wakings == seen and not self._changed.wait(left_s):
+                if self._wakeups == seen and not self._changed.wait(left_s):
                     raise LateError(["the view did not become what was waited for"])
 
     def _wake(self) -> None:
         with self._changed:
-            self._wakings += 1
+            self._wakeups += 1
             self._changed.notify_all()
 
 
@@ -237,7 +237,7 @@ class Election(Bound):
         self._run(self._election.resign())
 
 
-def _elsewhere(threads: ThreadPoolExecutor, callback: Callable[[Change], object]) -> Callable[[Change], None]:
+def _in_thread(threads: ThreadPoolExecutor, callback: Callable[[Change], object]) -> Callable[[Change], None]:
     def call(change: Change) -> None:
         try:
             callback(change)

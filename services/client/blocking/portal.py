@@ -105,7 +105,7 @@ class Portal:
                 thread.join()
             loop.close()
 
-    def leave_behind(self) -> None:
+    def reset_after_fork(self) -> None:
         """After a fork, in the child: forget the parent's thread."""
         if self.loop is not None:
             _inherited.append(self.loop)
@@ -117,7 +117,7 @@ class Portal:
     def started(self) -> asyncio.AbstractEventLoop:
         """The running loop; ClosedError after `close`, and if the loop has stopped."""
         if self.pid != os.getpid():  # forked by C code, which runs no hooks
-            self.leave_behind()
+            self.reset_after_fork()
         with self._starting:
             if self.is_closed:
                 raise ClosedError
@@ -202,7 +202,7 @@ async def _cancel_others() -> None:
 
 def _after_fork() -> None:
     for portal in _portals:
-        portal.leave_behind()
+        portal.reset_after_fork()
 
 
 if hasattr(os, "register_at_fork"):

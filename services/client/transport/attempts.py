@@ -17,7 +17,7 @@ from typing import Final
 
 from quorate.client import errors
 from quorate.client.errors import ConnectError, EtcdError, LateError, OutcomeUnknownError
-from quorate.client.transport.channel import Lost, is_passing
+from quorate.client.transport.channel import Lost, is_transient
 from quorate.client.transport.pool import Link, Pool
 
 RETRY_S: Final = 0.025  # between two attempts, plus or minus a tenth; as etcd's client
@@ -32,7 +32,7 @@ LOST_CODES: Final = frozenset({errors.UNAVAILABLE, errors.DEADLINE_EXCEEDED, err
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
+class Request:
     """A unary call, ready to be sent."""
 
     path: str
@@ -46,64 +46,64 @@ def seconds_until(deadline: float) -> float | None:
     return None if deadline == FOREVER else max(deadline - time.monotonic(), 0.0)
 
 
-async def read(pool: Pool, ask: Ask, deadline: float) -> bytes:
+async def read(pool: Pool, request: Request, deadline: float) -> bytes:
     """Send a request that changes nothing, with retries, and return its answer."""
-    asked: dict[asyncio.Task[bytes], Link] = {}
+    pending: dict[asyncio.Task[bytes], Link] = {}
     learners: set[Link] = set()
     repeats = 0
     try:
         while True:
-            link = pool.other(asked.values()) if asked else await pool.next(deadline)
+            link = pool.other(pending.values()) if pending else await pool.next(deadline)
             if link is not None:
-                asked[asyncio.create_task(_exchange(link, ask, deadline))] = link
+                pending[asyncio.create_task(_exchange(link, request, deadline))] = link
             now = time.monotonic()
             share_s = min(SHARE_S_MAX, max((deadline - now) / len(pool.links), 0.05))
-            done, _ = await asyncio.wait(asked, timeout=share_s, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(pending, timeout=share_s, return_when=asyncio.FIRST_COMPLETED)
             if not done:
-                for link in asked.values():
-                    link.rest("no answer")
+                for link in pending.values():
+                    link.demote("no answer")
             for task in done:
-                link = asked.pop(task)
+                link = pending.pop(task)
                 try:
                     answer = task.result()
                 except EtcdError as error:
                     repeats += 1
                     if isinstance(error, LateError):
                         raise LateError(pool.reasons() or error.tried) from None
-                    if not _is_for_another(pool, link, error, learners, is_passing(error)):
+                    if not _should_retry(pool, link, error, learners, is_transient(error)):
                         raise error from None
-                    link.rest(error.text)
+                    link.demote(error.text)
                 else:
                     link.answered()
                     return answer
-            if done and not asked and not await _pause(deadline, repeats):
+            if done and not pending and not await _pause(deadline, repeats):
                 raise LateError(pool.reasons())
     finally:
-        for task in asked:
+        for task in pending:
             task.cancel()
 
 
-async def write(pool: Pool, ask: Ask, deadline: float) -> bytes:
+async def write(pool: Pool, request: Request, deadline: float) -> bytes:
     """Send a request that must not be executed twice, and return its answer."""
     learners: set[Link] = set()
     repeats = 0
     while True:
         link = await pool.next(deadline)
         if not await _is_alive(link, deadline):
-            link.rest("does not answer")
+            link.demote("does not answer")
         else:
             try:
-                answer = await _exchange(link, ask, deadline)
+                answer = await _exchange(link, request, deadline)
             except Lost as lost:
                 if not lost.unsent:
                     raise OutcomeUnknownError(lost.code, lost.text, [link.endpoint.text]) from None
-                link.rest(lost.text)
+                link.demote(lost.text)
             except EtcdError as error:
-                if not _is_for_another(pool, link, error, learners, error.text == errors.NO_LEADER_TEXT):
+                if not _should_retry(pool, link, error, learners, error.text == errors.NO_LEADER_TEXT):
                     if error.code in LOST_CODES and error.text != errors.LEARNER_TEXT:
                         raise OutcomeUnknownError(error.code, error.text, [link.endpoint.text]) from None
                     raise
-                link.rest(error.text)
+                link.demote(error.text)
             else:
                 link.answered()
                 return answer
@@ -112,7 +112,7 @@ async def write(pool: Pool, ask: Ask, deadline: float) -> bytes:
             raise ConnectError(pool.reasons())
 
 
-def _is_for_another(pool: Pool, link: Link, error: EtcdError, learners: set[Link], otherwise: bool) -> bool:
+def _should_retry(pool: Pool, link: Link, error: EtcdError, learners: set[Link], otherwise: bool) -> bool:
     """Whether to repeat a rejected call. A learner's rejection is final only if all endpoints are learners."""
     if error.text != errors.LEARNER_TEXT:
         return otherwise
@@ -120,21 +120,21 @@ def _is_for_another(pool: Pool, link: Link, error: EtcdError, learners: set[Link
     return len(learners) < len(pool.links)
 
 
-async def _exchange(link: Link, ask: Ask, deadline: float) -> bytes:
+async def _exchange(link: Link, request: Request, deadline: float) -> bytes:
     channel = link.ready
     if channel is None:
         raise Lost(errors.UNAVAILABLE, link.reason or "the connection was lost", unsent=True)
     loop = asyncio.get_running_loop()
-    call = await channel.call(ask.path, ask.metadata, deadline, keeps_all=True)
-    doubting = loop.call_later(SHARE_S_MAX, channel.doubt)
+    call = await channel.call(request.path, request.metadata, deadline, keeps_all=True)
+    probing = loop.call_later(SHARE_S_MAX, channel.probe_soon)
     try:
-        call.send(ask.body, ends=True)
+        call.send(request.body, ends=True)
         async with asyncio.timeout(seconds_until(deadline)):
-            return await (call.receive() if ask.is_stream else call.answer()) or b""
+            return await (call.receive() if request.is_stream else call.answer()) or b""
     except TimeoutError:
         raise LateError([f"{link.endpoint.text}: no answer"]) from None
     finally:
-        doubting.cancel()
+        probing.cancel()
         call.cancel()
 
 
@@ -144,7 +144,7 @@ async def _is_alive(link: Link, deadline: float) -> bool:
     if channel is None:
         return False
     now = time.monotonic()
-    return now - channel.heard_at < FRESH_S or await channel.answers(min(PING_S, max(deadline - now, 0.0)))
+    return now - channel.received_at < FRESH_S or await channel.responds(min(PING_S, max(deadline - now, 0.0)))
 
 
 async def _pause(deadline: float, repeats: int) -> bool:

@@ -24,7 +24,7 @@ from quorate.client.endpoints import ChannelOptions
 from quorate.client.errors import EtcdError
 from quorate.client.tls import explain
 from quorate.client.transport import http2
-from quorate.client.transport.http2 import Data, GoneAway, Headers, Pong, ProtocolError, Reset, Session, Settled
+from quorate.client.transport.http2 import Data, GoAway, Headers, Pong, ProtocolError, Reset, Session, Settings
 
 USER_AGENT: Final = "quorate-client"
 PING_MIN_S: Final = 5.1  # the servers' least time between two pings, and a margin
@@ -48,7 +48,7 @@ class Lost(EtcdError):
         self.unsent = unsent
 
 
-def is_passing(error: EtcdError) -> bool:
+def is_transient(error: EtcdError) -> bool:
     """Whether a call that changes nothing may succeed if it is repeated. Proxies end calls in all of these ways."""
     return error.code == errors.UNAVAILABLE or (
         isinstance(error, Lost) and error.code in (errors.INTERNAL, errors.CANCELLED)
@@ -63,7 +63,7 @@ def is_grpc(headers: dict[str, str]) -> bool:
 class Call:
     """The messages of one call. `receive` returns them in order, and None when the call succeeded and is over."""
 
-    __slots__ = ("_channel", "_ended", "_held", "_messages", "_partial", "_waiter", "keeps_all", "stream_id")
+    __slots__ = ("_channel", "_ended", "_messages", "_partial", "_unread_bytes", "_waiter", "keeps_all", "stream_id")
 
     def __init__(self, channel: Channel, stream_id: int, keeps_all: bool) -> None:
         self.stream_id = stream_id
@@ -71,7 +71,7 @@ class Call:
         self._channel = channel
         self._partial = bytearray()
         self._messages: deque[bytes] = deque()
-        self._held = 0  # bytes of unread messages; above a limit the server has to wait
+        self._unread_bytes = 0  # bytes of unread messages; above a limit the server has to wait
         self._ended: EtcdError | bool = False  # True: succeeded
         self._waiter: asyncio.Future[None] | None = None
 
@@ -92,9 +92,9 @@ class Call:
             finally:
                 self._waiter = None
         message = self._messages.popleft()
-        if not self._messages and self._held:
-            self._channel.consumed(self.stream_id, self._held)
-            self._held = 0
+        if not self._messages and self._unread_bytes:
+            self._channel.consumed(self.stream_id, self._unread_bytes)
+            self._unread_bytes = 0
         return message
 
     async def answer(self) -> bytes:
@@ -118,7 +118,7 @@ class Call:
             with suppress(RuntimeError):  # the loop is closed, and the connection with it
                 self._channel.loop.call_soon_threadsafe(self.cancel)
 
-    def take(self, payload: bytes, size: int) -> None:
+    def feed(self, payload: bytes, size: int) -> None:
         """Process received bytes of the answer."""
         self._partial += payload
         while len(self._partial) >= PREFIX_BYTES:
@@ -139,7 +139,7 @@ class Call:
         if self.keeps_all or not self._messages:
             self._channel.consumed(self.stream_id, size)
         else:
-            self._held += size
+            self._unread_bytes += size
         self._wake()
 
     def finish(self, fields: dict[str, str]) -> None:
@@ -181,7 +181,7 @@ class Channel(asyncio.Protocol):
     def __init__(self, authority: str, secure: bool, options: ChannelOptions) -> None:
         self.is_open = False
         self.receive_bytes_max = options.receive_bytes_max
-        self.heard_at = time.monotonic()
+        self.received_at = time.monotonic()
         self.loop = asyncio.get_running_loop()
         self.opened: asyncio.Future[None] = self.loop.create_future()
         self._options = options
@@ -195,10 +195,10 @@ class Channel(asyncio.Protocol):
         self._ping_again_at = 0.0
         self._sent_until = 0.0  # when the slowest link would have delivered all bytes that were written
         self._probes: list[asyncio.Future[None]] = []  # writes that wait for a sign of life
-        self._watch: asyncio.TimerHandle | None = None
-        self._places: deque[asyncio.Future[None]] = deque()  # calls that wait at the limit of streams
+        self._keepalive: asyncio.TimerHandle | None = None
+        self._queued: deque[asyncio.Future[None]] = deque()  # calls that wait at the limit of streams
         self._reason = "the connection was closed"
-        self._farewell = ""  # the text of the server's GOAWAY
+        self._goaway_text = ""  # the text of the server's GOAWAY
 
     # --- for callers ---
 
@@ -219,7 +219,7 @@ class Channel(asyncio.Protocol):
         has no free stream in time.
         """
         while self.is_open and self.calls >= self.calls_max:
-            await self._wait_for_place(deadline)
+            await self._wait_for_stream(deadline)
         if not self.is_open:
             raise Lost(errors.UNAVAILABLE, self._reason, unsent=True)
         block = self._block(path, metadata)
@@ -227,8 +227,8 @@ class Channel(asyncio.Protocol):
             block += http2.header_block((("grpc-timeout", grpc_timeout(deadline - time.monotonic())),))
         call = Call(self, self._session.open(block), keeps_all)
         self._calls[call.stream_id] = call
-        if self._watch is None:
-            self._watch_over()
+        if self._keepalive is None:
+            self._check_keepalive()
         if self._session.is_exhausted:
             self._retire("all its streams are used up")
         return call
@@ -248,13 +248,13 @@ class Channel(asyncio.Protocol):
         self._session.close(stream_id, reset)
         if self._calls.pop(stream_id, None) is not None:
             self._flush()
-            self._offer_place()
+            self._wake_one()
         if not self._calls and not self.is_open and self._transport is not None:
             self._transport.close()
 
-    async def answers(self, within_s: float) -> bool:
+    async def responds(self, within_s: float) -> bool:
         """Whether the peer sends anything in time after a ping. While no ping is allowed, the last answer counts."""
-        self.doubt()
+        self.probe_soon()
         if self.is_open and self._pinged_at is not None:
             probe = self.loop.create_future()
             self._probes.append(probe)
@@ -262,7 +262,7 @@ class Channel(asyncio.Protocol):
             return probe.done() and self.is_open
         return self.is_open
 
-    def doubt(self) -> None:
+    def probe_soon(self) -> None:
         """Ping now if that is allowed, and close the connection if there is no answer."""
         if time.monotonic() >= self._ping_again_at and (self.is_open or self._calls):
             self._ping()
@@ -284,7 +284,7 @@ class Channel(asyncio.Protocol):
         self._flush()
 
     def data_received(self, data: bytes) -> None:
-        self.heard_at = time.monotonic()
+        self.received_at = time.monotonic()
         _release(self._probes)
         try:
             events = self._session.receive(data)
@@ -292,7 +292,7 @@ class Channel(asyncio.Protocol):
             self.close(str(error))
             return
         for event in events:
-            self._take(event)
+            self._handle(event)
         self._flush()
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -300,14 +300,14 @@ class Channel(asyncio.Protocol):
         if not self.opened.done() and not self._secure:
             closed += " before it said anything; if it wants TLS, write https://"
         reason = explain(error) if isinstance(error, ssl.SSLError) else str(error or closed)
-        self._end(self._session.leftover() or self._farewell or reason)
+        self._end(self._session.leftover() or self._goaway_text or reason)
 
-    def _take(self, event: http2.Event) -> None:
+    def _handle(self, event: http2.Event) -> None:
         match event:
             case Data(stream_id, payload, size, ends):
                 if (call := self._calls.get(stream_id)) is not None:
                     self._ping_again_at = 0.0  # received data allows a ping
-                    call.take(payload, size)
+                    call.feed(payload, size)
                     if ends:  # as HAProxy does when it loses the member
                         self.forget(stream_id, reset=True)
                         call.end(Lost(errors.INTERNAL, "server closed the stream without sending trailers"))
@@ -321,8 +321,8 @@ class Channel(asyncio.Protocol):
                 if (call := self._calls.get(stream_id)) is not None:
                     self.forget(stream_id)
                     call.reset(code)
-            case GoneAway(last_stream_id, code, text):
-                self._farewell = text
+            case GoAway(last_stream_id, code, text):
+                self._goaway_text = text
                 self._retire(f"the server takes no more calls{f': {text}' if text else ''}")
                 for stream_id in [each for each in self._calls if each > last_stream_id]:
                     call = self._calls[stream_id]
@@ -331,7 +331,7 @@ class Channel(asyncio.Protocol):
             case Pong():
                 self._pinged_at = None
                 self._sent_until = 0.0
-            case Settled():
+            case Settings():
                 self.is_open = self.is_open or not self.opened.done()
                 if not self.opened.done():
                     self.opened.set_result(None)
@@ -340,7 +340,7 @@ class Channel(asyncio.Protocol):
         """Accept no new calls, and close when the open ones are finished."""
         self.is_open = False
         self._reason = reason
-        self._release_places()
+        self._wake_all()
         if not self._calls and self._transport is not None:
             self._transport.close()
 
@@ -350,36 +350,36 @@ class Channel(asyncio.Protocol):
         if not self.opened.done():
             self.opened.set_exception(ConnectionError(reason))
             self.opened.exception()  # the waiting call may be cancelled
-        self._release_places()
+        self._wake_all()
         calls, self._calls = list(self._calls.values()), {}
         for call in calls:
             call.end(Lost(errors.UNAVAILABLE, f"the connection was lost: {reason}"))
-        if self._watch is not None:
-            self._watch.cancel()
-            self._watch = None
+        if self._keepalive is not None:
+            self._keepalive.cancel()
+            self._keepalive = None
 
-    async def _wait_for_place(self, deadline: float) -> None:
-        place = self.loop.create_future()
-        self._places.append(place)
+    async def _wait_for_stream(self, deadline: float) -> None:
+        waiter = self.loop.create_future()
+        self._queued.append(waiter)
         try:
             async with asyncio.timeout(None if deadline == inf else deadline - time.monotonic()):
-                await place
+                await waiter
         except BaseException as error:
-            if not place.cancelled():  # the place was offered in the same turn
-                self._offer_place()
+            if not waiter.cancelled():  # the place was offered in the same turn
+                self._wake_one()
             if isinstance(error, TimeoutError):
                 raise Lost(errors.UNAVAILABLE, f"all {self.calls_max} streams are in use", unsent=True) from None
             raise
 
-    def _offer_place(self) -> None:
-        while self._places:
-            place = self._places.popleft()
-            if not place.done():  # else its caller has cancelled
-                place.set_result(None)
+    def _wake_one(self) -> None:
+        while self._queued:
+            waiter = self._queued.popleft()
+            if not waiter.done():  # else its caller has cancelled
+                waiter.set_result(None)
                 return
 
-    def _release_places(self) -> None:
-        _release(self._places)
+    def _wake_all(self) -> None:
+        _release(self._queued)
         _release(self._probes)
 
     def _ping(self) -> None:
@@ -388,30 +388,30 @@ class Channel(asyncio.Protocol):
             self._ping_again_at = self._pinged_at + PING_MIN_S
             self._session.ping()
             self._flush()
-            if self._watch is not None:
-                self._watch.cancel()
-            self._watch_over()
+            if self._keepalive is not None:
+                self._keepalive.cancel()
+            self._check_keepalive()
 
-    def _watch_over(self) -> None:
+    def _check_keepalive(self) -> None:
         """Ping a connection after a time of silence, and close it if there is no answer."""
         now = time.monotonic()
-        self._watch = None
+        self._keepalive = None
         if self._pinged_at is not None:
-            due_at = max(self._pinged_at, self.heard_at, self._sent_until) + self._options.keepalive_timeout_s
+            due_at = max(self._pinged_at, self.received_at, self._sent_until) + self._options.keepalive_timeout_s
             if now >= due_at:
-                self.close(f"nothing came back for {now - self.heard_at:.1f} s")
+                self.close(f"nothing came back for {now - self.received_at:.1f} s")
                 return
         elif not self._calls:
             return
         else:
-            due_at = max(self.heard_at + self._options.keepalive_time_s, self._ping_again_at)
+            due_at = max(self.received_at + self._options.keepalive_time_s, self._ping_again_at)
             if now >= due_at:
                 self._ping()
                 return
-        self._watch = self.loop.call_at(self.loop.time() + due_at - now, self._watch_over)
+        self._keepalive = self.loop.call_at(self.loop.time() + due_at - now, self._check_keepalive)
 
     def _flush(self) -> None:
-        out = self._session.take_out()
+        out = self._session.output()
         if out and self._transport is not None and not self._transport.is_closing():
             self._transport.write(out)
             if len(out) >= http2.FRAME_BYTES:

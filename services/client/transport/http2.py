@@ -64,7 +64,7 @@ class Reset:
 
 
 @dataclass(frozen=True, slots=True)
-class GoneAway:
+class GoAway:
     """The server accepts no more streams, and has not processed those above `last_stream_id`."""
 
     last_stream_id: int
@@ -73,7 +73,7 @@ class GoneAway:
 
 
 @dataclass(frozen=True, slots=True)
-class Settled:
+class Settings:
     """The server has sent its settings, so it speaks HTTP/2 and is responsive."""
 
 
@@ -82,7 +82,7 @@ class Pong:
     """The answer to a ping."""
 
 
-Event = Headers | Data | Reset | GoneAway | Settled | Pong
+Event = Headers | Data | Reset | GoAway | Settings | Pong
 
 
 def header_block(fields: tuple[tuple[str, str], ...]) -> bytes:
@@ -124,7 +124,7 @@ class _Stream:
 
 
 class Session:
-    """One connection. After every other call, `take_out` returns the bytes to send."""
+    """One connection. After every other call, `output` returns the bytes to send."""
 
     def __init__(self) -> None:
         self.streams_max = WINDOW_MAX
@@ -188,7 +188,7 @@ class Session:
         """The protocol of the last bytes of a lost connection, if it was not HTTP/2."""
         return _foreign(self._rest) if self._rest.startswith((b"HTTP/1", b"\x15\x03")) else ""
 
-    def take_out(self) -> bytes:
+    def output(self) -> bytes:
         """Remove and return the bytes to send."""
         out = b"".join(self._out)
         self._out.clear()
@@ -208,12 +208,12 @@ class Session:
                 raise ProtocolError(_foreign(data[position : position + 80]))
             if following > end:
                 break
-            self._take(kind, flags, stream_id & WINDOW_MAX, data[start:following], events)
+            self._handle(kind, flags, stream_id & WINDOW_MAX, data[start:following], events)
             position = following
         self._rest = data[position:]
         return events
 
-    def _take(self, kind: int, flags: int, stream_id: int, payload: bytes, events: list[Event]) -> None:
+    def _handle(self, kind: int, flags: int, stream_id: int, payload: bytes, events: list[Event]) -> None:
         if (self._block is not None) != (kind == CONTINUATION):
             raise ProtocolError("a header block was interrupted")
         match kind:
@@ -233,8 +233,8 @@ class Session:
             case 3:  # RST_STREAM
                 events.append(Reset(stream_id, _word(payload)))
             case 4 if not flags & ACK:  # SETTINGS
-                self._settle(payload)
-                events.append(Settled())
+                self._apply_settings(payload)
+                events.append(Settings())
             case 5:  # PUSH_PROMISE
                 raise ProtocolError("the server pushes, which it was told not to")
             case 6:  # PING
@@ -244,9 +244,9 @@ class Session:
                     self._out.append(_frame(PING, ACK, 0, payload))
             case 7:  # GOAWAY
                 text = payload[8:].decode(errors="replace")
-                events.append(GoneAway(_word(payload) & WINDOW_MAX, _word(payload[4:]), text))
+                events.append(GoAway(_word(payload) & WINDOW_MAX, _word(payload[4:]), text))
             case 8:  # WINDOW_UPDATE
-                self._widen(stream_id, _word(payload) & WINDOW_MAX)
+                self._extend_window(stream_id, _word(payload) & WINDOW_MAX)
 
     def _finish_block(self, flags: int, events: list[Event]) -> None:
         if not flags & END_HEADERS:
@@ -266,7 +266,7 @@ class Session:
             self._out.append(_frame(WINDOW_UPDATE, 0, 0, _WORD.pack(self._consumed)))
             self._consumed = 0
 
-    def _settle(self, payload: bytes) -> None:
+    def _apply_settings(self, payload: bytes) -> None:
         if len(payload) % 6:
             raise ProtocolError("settings of a wrong length")
         for name, value in struct.iter_unpack(">HL", payload):
@@ -283,7 +283,7 @@ class Session:
         self._out.append(_frame(SETTINGS, ACK, 0))
         self._flush_all()
 
-    def _widen(self, stream_id: int, size: int) -> None:
+    def _extend_window(self, stream_id: int, size: int) -> None:
         if stream_id == 0:
             self._window += size
             self._flush_all()

@@ -27,7 +27,7 @@ from quorate.client.transport.channel import Channel, connect
 STAGGER_S: Final = 0.25  # between connecting to one endpoint and the next: RFC 8305
 PAUSE_S_MIN: Final = 0.025
 PAUSE_S_MAX: Final = 1.0
-REST_S: Final = 5.0
+DEMOTION_S: Final = 5.0
 log: Final = logging.getLogger("quorate.client")
 
 
@@ -42,7 +42,7 @@ class Link:
         self.dialling: asyncio.Task[None] | None = None
         self.reason = ""  # why the endpoint failed last
         self.is_new = True
-        self._rests_until = 0.0
+        self._demoted_until = 0.0
         self._dial_at = 0.0
         self._pause_s = PAUSE_S_MIN
 
@@ -57,25 +57,25 @@ class Link:
         return self.ready is None and self.dialling is None and time.monotonic() >= self._dial_at
 
     @property
-    def rests(self) -> bool:
+    def is_demoted(self) -> bool:
         """Whether other endpoints are preferred."""
-        return time.monotonic() < self._rests_until
+        return time.monotonic() < self._demoted_until
 
     @property
     def dial_at(self) -> float:
         """When to reconnect."""
         return self._dial_at
 
-    def rest(self, reason: str) -> None:
+    def demote(self, reason: str) -> None:
         """Record a call that was slow or found no leader."""
-        if not self.rests:
+        if not self.is_demoted:
             log.info("%s is passed over: %s", self.endpoint.text, reason)
         self.reason = reason
-        self._rests_until = time.monotonic() + REST_S
+        self._demoted_until = time.monotonic() + DEMOTION_S
 
     def answered(self) -> None:
         """Record a successful call."""
-        self._rests_until = 0.0
+        self._demoted_until = 0.0
 
     def connected(self, channel: Channel) -> None:
         """Record a new connection."""
@@ -115,7 +115,7 @@ class Pool:
             if self._is_closed:
                 raise ClosedError
             order = self._order()
-            link = next((link for link in order if not link.rests and (link.ready or link.is_new)), None)
+            link = next((link for link in order if not link.is_demoted and (link.ready or link.is_new)), None)
             link = link or next((link for link in order if link.ready), None)
             self._redial()
             if link is None:
@@ -140,14 +140,16 @@ class Pool:
                 link.further.append(channel)
             return channel
 
-    def other(self, asked: Collection[Link]) -> Link | None:
+    def other(self, pending: Collection[Link]) -> Link | None:
         """A connected link that was not asked yet. Starts connecting the others meanwhile."""
         for link in self.links:
             if link.is_new:
                 link.is_new = False
                 self._dial(link)
         self._redial()
-        return next((link for link in self._order() if link.ready and not link.rests and link not in asked), None)
+        return next(
+            (link for link in self._order() if link.ready and not link.is_demoted and link not in pending), None
+        )
 
     def reasons(self) -> list[str]:
         """The reason for each endpoint that failed."""

@@ -40,12 +40,12 @@ def endpoints_of(settings: Settings, cluster: bool) -> Sequence[str]:
     return [url for member in answer.members for url in member.clientURLs]
 
 
-def each(settings: Settings, endpoints: Sequence[str], ask: Callable[[str, Connection], Awaitable[T]]) -> list[T]:
-    """Call `ask` for all endpoints at once and return the results. `ask` must catch EtcdError itself."""
+def each(settings: Settings, endpoints: Sequence[str], query: Callable[[str, Connection], Awaitable[T]]) -> list[T]:
+    """Call `query` for all endpoints at once and return the results. `query` must catch EtcdError itself."""
 
     async def one(endpoint: str) -> T:
         async with settings.connection([endpoint]) as connection:
-            return await ask(endpoint, connection)
+            return await query(endpoint, connection)
 
     async def together() -> list[T]:
         return list(await asyncio.gather(*(one(endpoint) for endpoint in endpoints)))
@@ -102,7 +102,7 @@ def status(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
     leader, is learner, raft term, raft index, raft applied index, errors, downgrade target version, downgrade enabled.
     """
 
-    async def ask(endpoint: str, connection: Connection) -> tuple[str, rpc.StatusResponse | EtcdError]:
+    async def query(endpoint: str, connection: Connection) -> tuple[str, rpc.StatusResponse | EtcdError]:
         try:
             await sign_in(connection)
             return endpoint, await connection.call(methods.STATUS, rpc.StatusRequest())
@@ -110,7 +110,7 @@ def status(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
             return endpoint, error
 
     printer = settings.printer()
-    answered, failed = _answered(each(settings, endpoints_of(settings, cluster), ask), "status")
+    answered, failed = _answered(each(settings, endpoints_of(settings, cluster), query), "status")
     printer.status([EndpointStatus(where, answer) for where, answer in answered])
     if failed is not None:
         raise Failure("", ERROR)
@@ -120,7 +120,7 @@ def status(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
 def hashkv(settings: Settings, words: tuple[str, ...], cluster: bool, rev: int) -> None:
     """Print the checksum of each endpoint's keys and their history."""
 
-    async def ask(endpoint: str, connection: Connection) -> tuple[str, rpc.HashKVResponse | EtcdError]:
+    async def query(endpoint: str, connection: Connection) -> tuple[str, rpc.HashKVResponse | EtcdError]:
         try:
             await sign_in(connection)
             return endpoint, await connection.call(methods.HASH_KV, rpc.HashKVRequest(revision=rev))
@@ -128,7 +128,7 @@ def hashkv(settings: Settings, words: tuple[str, ...], cluster: bool, rev: int) 
             return endpoint, error
 
     printer = settings.printer()
-    answered, failed = _answered(each(settings, endpoints_of(settings, cluster), ask), "hash")
+    answered, failed = _answered(each(settings, endpoints_of(settings, cluster), query), "hash")
     if answered or failed is None:
         printer.hashes([EndpointHash(where, answer) for where, answer in answered])
     if failed is not None:

@@ -25,7 +25,7 @@ def member() -> None:
     """Membership related commands."""
 
 
-def member_id(words: tuple[str, ...]) -> int:
+def parse_member_id(words: tuple[str, ...]) -> int:
     """Parse the words, which must be one member id."""
     if len(words) != 1:
         raise bad_arguments("member ID is not provided")
@@ -93,31 +93,31 @@ def _advise(name: str, answer: rpc.MemberAddResponse) -> None:
     line('ETCD_INITIAL_CLUSTER_STATE="existing"')
 
 
-def _change(settings: Settings, method: Method[Q, Any], request: Q, done: str, identity: int) -> None:
+def _change(settings: Settings, method: Method[Q, Any], request: Q, done: str, member_id: int) -> None:
     printer = settings.printer()
-    printer.member_change(done, identity, settings.call(method, request))
+    printer.member_change(done, member_id, settings.call(method, request))
 
 
 @command("<member id>")
 def remove(settings: Settings, words: tuple[str, ...]) -> None:
     """Remove a member."""
-    identity = member_id(words)
-    _change(settings, methods.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=identity), "removed from", identity)
+    member_id = parse_member_id(words)
+    _change(settings, methods.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=member_id), "removed from", member_id)
 
 
 @command("<member id>", text("--peer-urls", help="comma separated peer URLs for the updated member."))
 def update(settings: Settings, words: tuple[str, ...], peer_urls: str) -> None:
     """Give a member other peer URLs."""
-    identity = member_id(words)
-    request = rpc.MemberUpdateRequest(ID=identity, peerURLs=_peer_urls(peer_urls))
-    _change(settings, methods.MEMBER_UPDATE, request, "updated in", identity)
+    member_id = parse_member_id(words)
+    request = rpc.MemberUpdateRequest(ID=member_id, peerURLs=_peer_urls(peer_urls))
+    _change(settings, methods.MEMBER_UPDATE, request, "updated in", member_id)
 
 
 @command("<member id>")
 def promote(settings: Settings, words: tuple[str, ...]) -> None:
     """Let a learner vote."""
-    identity = member_id(words)
-    _change(settings, methods.MEMBER_PROMOTE, rpc.MemberPromoteRequest(ID=identity), "promoted in", identity)
+    member_id = parse_member_id(words)
+    _change(settings, methods.MEMBER_PROMOTE, rpc.MemberPromoteRequest(ID=member_id), "promoted in", member_id)
 
 
 for one in (list_, add, remove, update, promote):

@@ -34,7 +34,7 @@ def profile(settings: Settings, words: tuple[str, ...], seconds: int, svg: str) 
     """
     if len(words) != 1 or words[0].partition("-")[0] not in PARTS:
         raise bad_arguments(f"profile command needs one of {', '.join(PARTS)}")
-    answer = Rest(settings, seconds + 5.0).ask("GET", f"/processes/{words[0]}/profile?seconds={seconds}")
+    answer = Rest(settings, seconds + 5.0).request("GET", f"/processes/{words[0]}/profile?seconds={seconds}")
     if svg:
         Path(svg).write_text(flame_graph(answer, f"{words[0]}, {seconds} s"), encoding="utf-8")
         return

@@ -1,4 +1,4 @@
-"""`snapshot save`: write an image of one member's database to a file."""
+"""`snapshot save`: write a backup of one member's database to a file."""
 
 import hashlib
 import os
@@ -23,17 +23,17 @@ from quorate.proto import rpc_pb2 as rpc
 DIGEST_BYTES: Final = 32
 DESCRIPTOR: Final = re.compile(r"/dev/(stdout|stderr|fd/\d+)|/proc/[^/]+/fd/\d+")
 PRIVATE_MODE: Final = 0o600
-PAGE_BYTES: Final = 512  # an image consists of whole blocks of this size, followed by its digest
+PAGE_BYTES: Final = 512  # a backup consists of whole blocks of this size, followed by its digest
 
 
 @click.group(cls=Group)
 def snapshot() -> None:
-    """Manage images of a member's database."""
+    """Manage backups of a member's database."""
 
 
 @command("<file>")
 def save(settings: Settings, words: tuple[str, ...]) -> None:
-    """Save an image of the one endpoint's database; the file appears when it is whole."""
+    """Save a backup of the one endpoint's database; the file appears when it is whole."""
     if len(words) != 1:
         raise bad_arguments("snapshot save expects one argument <filename>")
     endpoints = settings.all_endpoints()
@@ -75,7 +75,7 @@ def _is_stream(path: Path) -> bool:
 
 
 def _save_into(settings: Settings, name: str) -> None:
-    """Write the image to a stream. Other output goes to standard error if the stream is standard output."""
+    """Write the backup to a stream. Other output goes to standard error if the stream is standard output."""
     try:
         with Path(name).open("wb") as stream:
             version = settings.run(lambda connection: _download(connection, stream, settings.command_timeout))
@@ -87,7 +87,7 @@ def _save_into(settings: Settings, name: str) -> None:
 
 
 def _private(name: str, flags: int) -> int:
-    """Open a file that only its owner can read, as etcdctl does: an image holds all keys and password hashes."""
+    """Open a file that only its owner can read, as etcdctl does: a backup holds all keys and password hashes."""
     descriptor = os.open(name, flags, PRIVATE_MODE)
     os.fchmod(descriptor, PRIVATE_MODE)  # of a partial file left by an earlier run
     return descriptor
@@ -106,9 +106,9 @@ async def _download(connection: Connection, file: BinaryIO, timeout_s: float | N
             version = part.version or version
             size += len(part.blob)
             file.write(part.blob)
-            held = tail + part.blob
-            digest.update(held[:-DIGEST_BYTES])
-            tail = held[-DIGEST_BYTES:]
+            pending = tail + part.blob
+            digest.update(pending[:-DIGEST_BYTES])
+            tail = pending[-DIGEST_BYTES:]
         file.flush()
         if stat.S_ISREG(os.fstat(file.fileno()).st_mode):
             os.fsync(file)

@@ -12,7 +12,7 @@ from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.simple import Simple
-from quorate.ctl.settings import Settings, ask_password
+from quorate.ctl.settings import Settings, prompt_password
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.auth_pb2 import UserAddOptions
 
@@ -32,11 +32,11 @@ def new_password(name: str, interactive: bool) -> str:
     """Read a new password: twice from the terminal, or a line of standard input."""
     if not interactive:
         return sys.stdin.readline().rstrip("\n")
-    asked = getpass.getpass if sys.stdin.isatty() else ask_password
-    first = asked(f"Password of {name}: ")
+    prompt_for = getpass.getpass if sys.stdin.isatty() else prompt_password
+    first = prompt_for(f"Password of {name}: ")
     if not first:
         raise bad_arguments("empty password")
-    if first != asked(f"Type password of {name} again for confirmation: "):
+    if first != prompt_for(f"Type password of {name} again for confirmation: "):
         raise Failure("given passwords are different")
     return first
 

@@ -20,7 +20,7 @@ import click
 from quorate.consensus.members.membership import Member, Membership, Meta
 from quorate.consensus.start.restored_log import FIRST_TERM
 from quorate.ctl.files.bbolt import BboltError
-from quorate.ctl.files.restore import Wishes, restore
+from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.node import logs
 from quorate.node.launcher import etcd_data, succession
 from quorate.node.places import ADOPTION, ETCDS_MEMBER
@@ -41,7 +41,7 @@ def adopt(config: Config) -> Path:
     directory = Path(config.data_dir)
     shutil.rmtree(directory / ADOPTION, ignore_errors=True)
     draft = replace(config, data_dir=str(directory / ADOPTION))
-    restore(config.database_path, draft, Wishes(skip_hash_check=True), meta)
+    restore(config.database_path, draft, RestoreOptions(skip_hash_check=True), meta)
     names = (directory / (f"{ETCDS_MEMBER}.{number}" if number else ETCDS_MEMBER) for number in count())
     original = config.member_path.rename(next(name for name in names if not name.exists()))
     etcd_data.complete_adoption(directory)

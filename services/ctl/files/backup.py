@@ -18,7 +18,7 @@ from quorate.ctl import go_text
 from quorate.ctl.commands import FileCommand, FileGroup, version_text
 from quorate.ctl.files import etcd_file, first_page
 from quorate.ctl.files.bbolt import BboltError, BboltFile
-from quorate.ctl.files.restore import Wishes, restore
+from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.ctl.output.table import box
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import flags
@@ -94,7 +94,7 @@ def _checked(path: Path) -> Path:
     """The backup as a regular file with a good first page, until the command ends."""
     file = click.get_current_context().with_resource(first_page.checked(path))
     if restoration.may_lack_writes(file):
-        say(LACKS_WRITES, path=str(path))
+        log_line(LACKS_WRITES, path=str(path))
     return file
 
 
@@ -139,13 +139,13 @@ def status_of(file: Path) -> Status:
     if found.stated and found.stated != found.actual:
         raise click.ClickException("snapshot file integrity check failed. 1 errors found.")
     if etcd_file.is_etcd_file(file):
-        theirs = etcd_file.contents(file)
+        of_etcd = etcd_file.contents(file)
         etcd_file.check_records(file)
-        return Status(theirs.hash, theirs.revision, theirs.live_keys, theirs.size_bytes, theirs.version)
-    ours = restoration.contents(file)
+        return Status(of_etcd.hash, of_etcd.revision, of_etcd.live_keys, of_etcd.size_bytes, of_etcd.version)
+    contents = restoration.contents(file)
     crc = restoration.checksum(file, found.content_bytes)
     size_bytes = found.content_bytes + (schema.wal_of(file).stat().st_size if schema.has_wal(file) else 0)
-    return Status(crc, ours.revision, ours.live_keys, size_bytes, STORAGE_VERSION)
+    return Status(crc, contents.revision, contents.live_keys, size_bytes, STORAGE_VERSION)
 
 
 @snapshot.command("restore")
@@ -179,12 +179,12 @@ def restore_command(
         config = Config(initial_advertise_peer_urls=urls, **settings)  # type: ignore[arg-type]
     except ValueError as error:
         raise BadArguments(str(error)) from error
-    say("restoring snapshot", path=str(file), data_dir=config.data_dir)
-    meta = restore(_checked(file), config, Wishes(skip_hash_check, bump_revision, mark_compacted))
+    log_line("restoring snapshot", path=str(file), data_dir=config.data_dir)
+    meta = restore(_checked(file), config, RestoreOptions(skip_hash_check, bump_revision, mark_compacted))
     for member in meta.membership.ordered():
         peer_urls = list(member.peer_urls)
-        say("added member", cluster_id=f"{meta.membership.cluster_id:x}", id=f"{member.id:x}", peer_urls=peer_urls)
-    say("restored snapshot", path=str(file), data_dir=config.data_dir)
+        log_line("added member", cluster_id=f"{meta.membership.cluster_id:x}", id=f"{member.id:x}", peer_urls=peer_urls)
+    log_line("restored snapshot", path=str(file), data_dir=config.data_dir)
 
 
 @click.command(cls=FileCommand, name="hashkv", short_help="Show the hash of what is in a file.")
@@ -193,19 +193,19 @@ def restore_command(
 def hashkv(file: Path, write_out: str, *, rev: int) -> None:
     """Show the hash that a member with this file answers to HashKV."""
     file = _checked(file)
-    theirs = etcd_file.is_etcd_file(file)
-    if theirs:
+    is_of_etcd = etcd_file.is_etcd_file(file)
+    if is_of_etcd:
         with BboltFile(file) as opened:
             compact_revision = etcd_file.compactions(opened).scheduled_compact
         revision = etcd_file.contents(file).revision
     else:
-        ours = restoration.contents(file)
-        revision, compact_revision = ours.revision, ours.compact_revision
+        contents = restoration.contents(file)
+        revision, compact_revision = contents.revision, contents.compact_revision
     if rev > revision:
         raise click.ClickException(errors.FUTURE_REV.text.replace("etcdserver: ", ""))
     if 0 < rev < compact_revision:
         raise click.ClickException(errors.COMPACTED.text.replace("etcdserver: ", ""))
-    hash_of = etcd_file.hash_kv if theirs else restoration.hash_of
+    hash_of = etcd_file.hash_kv if is_of_etcd else restoration.hash_of
     value = hash_of(file, rev or revision, compact_revision)
     row = (str(value), str(rev or revision), str(compact_revision))
     fields = {"hash": value, "hashRevision": rev or revision, "compactRevision": compact_revision}
@@ -238,7 +238,7 @@ def show(
             click.echo(", ".join(row))
 
 
-def say(message: str, **fields: Any) -> None:
+def log_line(message: str, **fields: Any) -> None:
     """Print a progress line in the format of zap's console encoder."""
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     shown = json.dumps({name.replace("_", "-"): value for name, value in fields.items()})

@@ -164,14 +164,14 @@ def _problem(certificate: x509.Certificate, now: datetime, least: timedelta, ca_
         return f"expired on {certificate.not_valid_after_utc:%Y-%m-%d}"
     if certificate.not_valid_before_utc > now:
         return f"not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M}"
-    if ca_file and (reason := _stranger(certificate, _certificates(ca_file))):
+    if ca_file and (reason := _chain_problem(certificate, _certificates(ca_file))):
         return f"not signed by {ca_file} ({reason})"
     if certificate.not_valid_after_utc - now < least:
         return f"expires on {certificate.not_valid_after_utc:%Y-%m-%d}"
     return ""
 
 
-def _stranger(certificate: x509.Certificate, authorities: list[x509.Certificate]) -> str:
+def _chain_problem(certificate: x509.Certificate, authorities: list[x509.Certificate]) -> str:
     """Why none of the authorities signed the certificate, in agreement with OpenSSL; empty if one of them did."""
     reason = "there is no authority"
     for authority in authorities:

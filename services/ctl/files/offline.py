@@ -17,7 +17,7 @@ import click
 from quorate.ctl import go_text
 from quorate.ctl.commands import FileCommand
 from quorate.ctl.files import etcd_file
-from quorate.ctl.files.backup import say
+from quorate.ctl.files.backup import log_line
 from quorate.node.launcher import ownership, run_directory
 from quorate.node.places import RUN_LINK
 from quorate.node.settings.advice import RESTORE_DATABASE
@@ -33,7 +33,7 @@ SAME_STORAGE: Final = (STORAGE_VERSION.removesuffix(".0"), API_VERSION)  # etcd 
 
 
 @contextmanager
-def held(config: Config) -> Iterator[Path]:
+def locked_database(config: Config) -> Iterator[Path]:
     """Lock a data directory for the block and return its database. Waits while a node uses the directory.
     ClickException if there is no Quorate database in it.
     """
@@ -77,14 +77,14 @@ def limited(config: Config) -> Iterator[None]:
 
 def _owned(config: Config) -> ExitStack:
     """Wait until no node and no other command uses the member's files, and lock them."""
-    is_told = False
+    is_logged = False
     while True:
         try:
             return ownership.take(config, create=False)
         except ownership.InUse:
-            if not is_told:
-                is_told = True
-                _say_waiting(config)
+            if not is_logged:
+                is_logged = True
+                _log_waiting(config)
             time.sleep(OWNER_POLL_S)
         except OSError as error:
             raise click.ClickException(str(error)) from error
@@ -95,7 +95,7 @@ def _own(run: Path, config: Config, locks: ExitStack) -> None:
     node can start either.
     """
     with suppress(OSError):
-        lock = run_directory.take(run, lambda _found: None, lambda: _say_waiting(config))
+        lock = run_directory.take(run, lambda _found: None, lambda: _log_waiting(config))
         locks.callback(run_directory.leave, run, lock)
         if os.geteuid() == 0:  # if root is killed here, the member's own user can still start a node
             owner = Path(config.data_dir).stat()
@@ -107,21 +107,21 @@ def _wait_for(lock: int, config: Config) -> None:
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        _say_waiting(config)
+        _log_waiting(config)
         fcntl.flock(lock, fcntl.LOCK_EX)
 
 
-def _say_waiting(config: Config) -> None:
-    say("waiting for the node that runs with this data directory to end", data_dir=config.data_dir)
+def _log_waiting(config: Config) -> None:
+    log_line("waiting for the node that runs with this data directory to end", data_dir=config.data_dir)
 
 
 @click.command(cls=FileCommand, name="defrag", short_help="Give free space of a database file back.")
 @click.option("--data-dir", required=True, help="Of a member that is not running.")
 def defrag(data_dir: str) -> None:
     """Write a member's database anew, without the space that compaction left free."""
-    with held(Config(data_dir=data_dir)) as database:
+    with locked_database(Config(data_dir=data_dir)) as database:
         before, after = snapshot.rebuild(database)
-    say(
+    log_line(
         "finished defragmenting directory",
         data_dir=data_dir,
         before=go_text.human_bytes(before),
@@ -135,8 +135,8 @@ def defrag(data_dir: str) -> None:
 @click.option("--force", is_flag=True, help="Accepted for etcdutl's sake: there is nothing to force.")
 def migrate(data_dir: str, target_version: str, force: bool) -> None:
     """Tell whether a member's data have a storage version. There is one version, so nothing is ever changed."""
-    with held(Config(data_dir=data_dir)) as database:
+    with locked_database(Config(data_dir=data_dir)) as database:
         schema.check(database)
     if target_version.removesuffix(".0") not in SAME_STORAGE:
         raise click.ClickException(f"cannot migrate from storage version {STORAGE_VERSION} to {target_version}")
-    say("storage version up-to-date", storage_version=target_version)
+    log_line("storage version up-to-date", storage_version=target_version)

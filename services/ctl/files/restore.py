@@ -32,7 +32,7 @@ DIRECTORY_MODE: Final = 0o700
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class RestoreOptions:
     """The options of a restore besides the target and the member."""
 
     skip_hash_check: bool = False
@@ -40,7 +40,7 @@ class Wishes:
     mark_compacted: bool = False
 
 
-def restore(backup: Path, config: Config, wishes: Wishes, meta: Meta | None = None) -> Meta:
+def restore(backup: Path, config: Config, options: RestoreOptions, meta: Meta | None = None) -> Meta:
     """Create the data directory that `config` names. Returns the initial membership. ClickException, OperatorError,
     DamagedDatabase or BboltError if that fails.
     """
@@ -52,7 +52,7 @@ def restore(backup: Path, config: Config, wishes: Wishes, meta: Meta | None = No
         raise click.ClickException(f'wal-dir "{config.wal_path}" exists')
     meta = meta or log.beginning(config)
     found = database.digests(backup)
-    if not wishes.skip_hash_check:
+    if not options.skip_hash_check:
         check_digest(found)
     draft = directory / DRAFT
     shutil.rmtree(draft, ignore_errors=True)
@@ -64,8 +64,8 @@ def restore(backup: Path, config: Config, wishes: Wishes, meta: Meta | None = No
             target,
             meta.snapshot_index,
             log.FIRST_TERM,
-            wishes.bump_revision,
-            wishes.mark_compacted,
+            options.bump_revision,
+            options.mark_compacted,
             meta.membership.cluster_id,
         )
         if config.wal_dir:

@@ -74,10 +74,12 @@ def import_command(
 
     try:
         given = users_and_roles.read_passwords(passwords) if passwords else {}
-        wishes = live.Wishes(follow, overwrite, users, given, ask_passwords, remaining_ttl, max_txn_ops)
-        theirs = {name.removeprefix("to_"): value for name, value in sides.items() if name.startswith("to_")}
-        ours = {name: value for name, value in sides.items() if not name.startswith("to_")}
-        complete(live.run(_settings(endpoints, ours, "source"), _settings(to, theirs, "destination"), wishes))
+        options = live.ImportOptions(follow, overwrite, users, given, ask_passwords, remaining_ttl, max_txn_ops)
+        of_destination = {name.removeprefix("to_"): value for name, value in sides.items() if name.startswith("to_")}
+        of_source = {name: value for name, value in sides.items() if not name.startswith("to_")}
+        complete(
+            live.run(_settings(endpoints, of_source, "source"), _settings(to, of_destination, "destination"), options)
+        )
     except Failure as failure:
         for note in getattr(failure.__cause__, "__notes__", ()):  # why the connection failed
             click.echo(note, err=True)

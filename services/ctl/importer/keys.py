@@ -48,11 +48,11 @@ class Change(NamedTuple):
         return len(self.key) + len(self.value or b"") + 16
 
 
-def differences(ours: Iterable[KeyValue], theirs: Iterable[KeyValue]) -> list[Change]:
+def differences(in_source: Iterable[KeyValue], in_destination: Iterable[KeyValue]) -> list[Change]:
     """The changes that make the destination's pairs of an interval equal to the source's, in key order."""
-    had = {pair.key: pair for pair in theirs if pair.key != progress_mark.KEY}
+    had = {pair.key: pair for pair in in_destination if pair.key != progress_mark.KEY}
     changes = []
-    for pair in ours:
+    for pair in in_source:
         there = had.pop(pair.key, None)
         if there is None or there.value != pair.value or there.lease:
             changes.append(Change(pair.key, pair.value))
@@ -62,16 +62,16 @@ def differences(ours: Iterable[KeyValue], theirs: Iterable[KeyValue]) -> list[Ch
 
 def slices(changes: Sequence[Change], operations_max: int) -> Iterator[list[Change]]:
     """Split changes to fit the transaction limits, with at least one change each."""
-    held: list[Change] = []
+    batch: list[Change] = []
     size = 0
     for change in changes:
-        if held and (len(held) == operations_max or size + change.size > BATCH_BYTES):
-            yield held
-            held, size = [], 0
-        held.append(change)
+        if batch and (len(batch) == operations_max or size + change.size > BATCH_BYTES):
+            yield batch
+            batch, size = [], 0
+        batch.append(change)
         size += change.size
-    if held:
-        yield held
+    if batch:
+        yield batch
 
 
 def next_page_keys(keys: int, page_bytes: int) -> int:
@@ -104,7 +104,7 @@ class Keys:
 
     async def head(self) -> int:
         """The current revision of the source."""
-        answer = await self._source.ask(methods.RANGE, RangeRequest(key=progress_mark.KEY))
+        answer = await self._source.call_with_retries(methods.RANGE, RangeRequest(key=progress_mark.KEY))
         return answer.header.revision
 
     # --- all keys ---
@@ -117,23 +117,23 @@ class Keys:
     async def _copy_page(self) -> None:
         mark = self.mark
         start = mark.after + b"\0" if mark.after else FIRST_KEY
-        asked = RangeRequest(key=start, range_end=FROM_KEY, limit=self._page_keys, revision=mark.revision)
-        page = await self._source.ask(methods.RANGE, asked)
+        request = RangeRequest(key=start, range_end=FROM_KEY, limit=self._page_keys, revision=mark.revision)
+        page = await self._source.call_with_retries(methods.RANGE, request)
         pairs = list(page.kvs)
         if any(pair.key == progress_mark.KEY for pair in pairs):
             raise Failure("the source is the destination of an import that has not ended")
         self._page_keys = next_page_keys(self._page_keys, page.ByteSize())
         end = pairs[-1].key + b"\0" if page.more else FROM_KEY
-        theirs: list[KeyValue] = []
+        in_destination: list[KeyValue] = []
         if mark.compares:
-            found = await self._destination.ask(
+            found = await self._destination.call_with_retries(
                 methods.RANGE, RangeRequest(key=start, range_end=end, limit=PAGE_KEYS + len(pairs))
             )
-            theirs = list(found.kvs)
+            in_destination = list(found.kvs)
             if found.more:
-                end = theirs[-1].key + b"\0"
+                end = in_destination[-1].key + b"\0"
                 pairs = [pair for pair in pairs if pair.key < end]
-        await self._write_page(differences(pairs, theirs), len(pairs), end)
+        await self._write_page(differences(pairs, in_destination), len(pairs), end)
         self.left = max(page.count - len(pairs), 0)
 
     async def _write_page(self, changes: list[Change], keys: int, end: bytes) -> None:

@@ -38,7 +38,7 @@ class Leases:
         mark = self._destination.mark
         assert mark is not None
         keys = await self._leased_keys(mark.revision)
-        listed = await self._source.ask(methods.LEASE_LEASES, rpc.LeaseLeasesRequest())
+        listed = await self._source.call_with_retries(methods.LEASE_LEASES, rpc.LeaseLeasesRequest())
         ids = sorted({lease.ID for lease in listed.leases} | keys.keys())
         renewing = asyncio.create_task(self._renew())
         try:
@@ -55,7 +55,7 @@ class Leases:
         while True:
             # With the values: etcd 3.7 omits the leases if only keys are read.
             request = rpc.RangeRequest(key=start, range_end=FROM_KEY, limit=limit, revision=revision)
-            page = await self._source.ask(methods.RANGE, request)
+            page = await self._source.call_with_retries(methods.RANGE, request)
             for pair in page.kvs:
                 if pair.lease:
                     found.setdefault(pair.lease, []).append(pair.key)
@@ -64,7 +64,7 @@ class Leases:
             start, limit = page.kvs[-1].key + b"\0", next_page_keys(limit, page.ByteSize())
 
     async def _grant(self, lease_id: int) -> None:
-        left = await self._source.ask(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease_id))
+        left = await self._source.call_with_retries(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease_id))
         # A lease that expired after the revision of the mark is revoked here, too, with the keys it had then.
         ttl_s = max(left.TTL if self._keep_remaining or left.TTL < 0 else left.grantedTTL, 1)
         request = rpc.LeaseGrantRequest(ID=lease_id, TTL=ttl_s)

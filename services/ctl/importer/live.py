@@ -20,12 +20,12 @@ from quorate.client import methods
 from quorate.client.errors import CompactedError
 from quorate.client.ranges import FROM_KEY
 from quorate.ctl.failures import Failure
-from quorate.ctl.files.backup import say
+from quorate.ctl.files.backup import log_line
 from quorate.ctl.importer import progress_mark, users_and_roles
 from quorate.ctl.importer.keys import FIRST_KEY, Keys
 from quorate.ctl.importer.leases import Leases
 from quorate.ctl.importer.progress_mark import Destination, Mark, Phase, Side, anew
-from quorate.ctl.settings import Settings, ask_password, sign_in
+from quorate.ctl.settings import Settings, prompt_password, sign_in
 from quorate.proto import rpc_pb2 as rpc
 
 REDRAW_S: Final = 0.2
@@ -33,7 +33,7 @@ PROGRESS_LINE_S: Final = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class ImportOptions:
     """The options of an import besides the two clusters."""
 
     follow: bool
@@ -48,11 +48,11 @@ class Wishes:
 class Import:
     """One run of an import, starting at the mark in the destination."""
 
-    def __init__(self, source: Side, destination: Destination, wishes: Wishes) -> None:
+    def __init__(self, source: Side, destination: Destination, options: ImportOptions) -> None:
         self._source = source
         self._destination = destination
-        self._wishes = wishes
-        self.keys = Keys(source, destination, wishes.operations_max)
+        self._options = options
+        self.keys = Keys(source, destination, options.operations_max)
         self.ending = asyncio.Event()  # set: writes to the source have stopped, so finish the import
 
     async def run(self) -> None:
@@ -63,7 +63,7 @@ class Import:
             while not await self._import():
                 mark = anew(self.keys.mark, await self.keys.head())
                 await self._destination.write([], mark)
-                say("the source has compacted what comes next, comparing all keys", revision=mark.revision)
+                log_line("the source has compacted what comes next, comparing all keys", revision=mark.revision)
         finally:
             showing.cancel()
             with suppress(asyncio.CancelledError):
@@ -74,7 +74,7 @@ class Import:
         try:
             if self.keys.mark.phase is Phase.COPYING:
                 await self.keys.copy()
-                say("copied all keys", keys=self.keys.mark.keys, revision=self.keys.mark.revision)
+                log_line("copied all keys", keys=self.keys.mark.keys, revision=self.keys.mark.revision)
             await self._follow()
             await self._finish()
         except CompactedError:
@@ -83,24 +83,24 @@ class Import:
 
     async def _begin(self) -> None:
         source, destination = self._source, self._destination
-        seen = await source.ask(methods.RANGE, rpc.RangeRequest(key=progress_mark.KEY))
+        seen = await source.call_with_retries(methods.RANGE, rpc.RangeRequest(key=progress_mark.KEY))
         if seen.kvs:
             raise Failure("the source is the destination of an import that has not ended")
-        if self._wishes.users:
+        if self._options.users:
             for side in (source, destination):
                 await users_and_roles.names(side)  # reject now, not at the end
         found = await destination.read()
         mark = await self._first(seen.header) if found is None else self._next(found, seen.header)
         await destination.write([], mark)
-        if (await source.ask(methods.RANGE, rpc.RangeRequest(key=progress_mark.KEY))).kvs:
+        if (await source.call_with_retries(methods.RANGE, rpc.RangeRequest(key=progress_mark.KEY))).kvs:
             await destination.remove_mark()
             raise Failure("source and destination are the same cluster")
-        say("resuming" if found else "beginning", phase=mark.phase, revision=mark.revision, keys=mark.keys)
+        log_line("resuming" if found else "beginning", phase=mark.phase, revision=mark.revision, keys=mark.keys)
 
     async def _first(self, header: rpc.ResponseHeader) -> Mark:
         request = rpc.RangeRequest(key=FIRST_KEY, range_end=FROM_KEY, count_only=True)
-        count = (await self._destination.ask(methods.RANGE, request)).count
-        if count and not self._wishes.overwrite:
+        count = (await self._destination.call_with_retries(methods.RANGE, request)).count
+        if count and not self._options.overwrite:
             keys = "1 key" if count == 1 else f"{count} keys"
             raise Failure(f"the destination has {keys}; --overwrite makes it equal to the source")
         run = secrets.token_hex(8)
@@ -115,7 +115,7 @@ class Import:
         return anew(mark, header.revision) if is_behind else mark
 
     async def _follow(self) -> None:
-        if not self._wishes.follow:
+        if not self._options.follow:
             self.ending.set()
         loop = asyncio.get_running_loop()
         signals = () if self.ending.is_set() else (signal.SIGINT, signal.SIGTERM)
@@ -134,7 +134,7 @@ class Import:
         for number in signals:
             loop.add_signal_handler(number, end)
         if signals:
-            say("following; stop writing to the source and then interrupt this command to finish")
+            log_line("following; stop writing to the source and then interrupt this command to finish")
         try:
             await self.keys.follow(self.ending)
         finally:
@@ -143,27 +143,27 @@ class Import:
     async def _finish(self) -> None:
         mark = replace(self.keys.mark, phase=Phase.FINISHING, part=0)
         await self._destination.write([], mark)
-        wishes = self._wishes
+        options = self._options
         accounts = users_and_roles.Accounts()
-        if wishes.users:
-            passwords = dict(wishes.passwords)
-            if wishes.ask_passwords:
+        if options.users:
+            passwords = dict(options.passwords)
+            if options.ask_passwords:
                 for name in await users_and_roles.names(self._source):
                     if name not in passwords:
-                        passwords[name] = ask_password(f"Password of {name}: ") or None
+                        passwords[name] = prompt_password(f"Password of {name}: ") or None
             accounts = await users_and_roles.copy_accounts(self._source, self._destination, passwords)
-        leases = Leases(self._source, self._destination, wishes.operations_max, wishes.keep_remaining)
+        leases = Leases(self._source, self._destination, options.operations_max, options.keep_remaining)
         await leases.attach()
         await self._destination.remove_mark()
         if accounts.without_password:
-            say(
+            log_line(
                 "passwords cannot be read from a running cluster: nobody can sign in as these users before "
                 "`quoratectl user passwd`",
                 users=accounts.without_password,
             )
         if accounts.unknown:
-            say("the file of passwords names users that the source does not have", users=accounts.unknown)
-        say(
+            log_line("the file of passwords names users that the source does not have", users=accounts.unknown)
+        log_line(
             "imported",
             revision=mark.revision,
             leases=len(leases.granted),
@@ -172,12 +172,12 @@ class Import:
         )
 
 
-async def run(source: Settings, destination: Settings, wishes: Wishes) -> None:
+async def run(source: Settings, destination: Settings, options: ImportOptions) -> None:
     """Sign in to both clusters and import; Failure if one of them rejects a request."""
     async with source.client() as reading, destination.client() as writing:
         await sign_in(reading.connection)
         await sign_in(writing.connection)
-        await Import(Side("source", reading), Destination(writing), wishes).run()
+        await Import(Side("source", reading), Destination(writing), options).run()
 
 
 async def _show_progress(keys: Keys) -> None:
@@ -189,7 +189,7 @@ async def _log_progress(keys: Keys) -> None:
     while True:
         await asyncio.sleep(PROGRESS_LINE_S)
         mark = keys.mark
-        say("importing", phase=mark.phase, keys=mark.keys, left=keys.left, revision=mark.revision)
+        log_line("importing", phase=mark.phase, keys=mark.keys, left=keys.left, revision=mark.revision)
 
 
 async def _show_bar(keys: Keys) -> None:

@@ -81,7 +81,7 @@ class Side:
                 return None
             raise self.failed(error) from error
 
-    async def ask(self, method: Method[Q, A], request: Q) -> A:
+    async def call_with_retries(self, method: Method[Q, A], request: Q) -> A:
         """The answer."""
         answer = await self.call(method, request)
         assert answer is not None
@@ -97,13 +97,13 @@ class Destination(Side):
 
     def __init__(self, client: AsyncClient) -> None:
         super().__init__("destination", client)
-        self._held = 0  # mod_revision of the mark that this run has read or written last
+        self._stored = 0  # mod_revision of the mark that this run has read or written last
         self.mark: Mark | None = None
 
     async def read(self) -> Mark | None:
         """Read the mark, from any run."""
-        kvs = (await self.ask(methods.RANGE, RangeRequest(key=KEY))).kvs
-        self._held = kvs[0].mod_revision if kvs else 0
+        kvs = (await self.call_with_retries(methods.RANGE, RangeRequest(key=KEY))).kvs
+        self._stored = kvs[0].mod_revision if kvs else 0
         return Mark.unpack(kvs[0].value) if kvs else None
 
     async def write(self, operations: Sequence[RequestOp], mark: Mark) -> None:
@@ -122,20 +122,20 @@ class Destination(Side):
         deadline = time.monotonic() + WITHOUT_ANSWER_S
         while True:
             request.ClearField("compare")
-            request.compare.append(mod_revision(KEY).equals(self._held))
+            request.compare.append(mod_revision(KEY).equals(self._stored))
             try:
                 answer = await self.client.call(methods.TXN, request)
                 if answer.succeeded:
-                    self._held = answer.header.revision if value is not None else 0
+                    self._stored = answer.header.revision if value is not None else 0
                     return
             except EtcdError as error:
                 if error.code not in LOST_CODES or time.monotonic() > deadline:
                     raise self.failed(error) from error
-            held = self._held
+            stored = self._stored
             found = await self.read()
             if (found.pack() if found else None) == value:
                 return
-            if self._held != held:
+            if self._stored != stored:
                 raise Failure("another import into this destination goes on; this one stops")
 
 

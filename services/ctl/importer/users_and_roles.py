@@ -54,7 +54,7 @@ def read_passwords(path: Path) -> dict[str, str | None]:
 
 async def names(side: Side) -> list[str]:
     """The names of all users; Failure if reading them is not permitted."""
-    return list((await side.ask(methods.USER_LIST, rpc.AuthUserListRequest())).users)
+    return list((await side.call_with_retries(methods.USER_LIST, rpc.AuthUserListRequest())).users)
 
 
 async def copy_accounts(source: Side, destination: Side, passwords: Mapping[str, str | None]) -> Accounts:
@@ -63,24 +63,26 @@ async def copy_accounts(source: Side, destination: Side, passwords: Mapping[str,
     A user in `passwords` gets that password, or none (for certificates). Any other user gets a random password that can
     be changed later: a user created without a password can never get one.
     """
-    told = Accounts()
-    for role in (await source.ask(methods.ROLE_LIST, rpc.AuthRoleListRequest())).roles:
+    accounts = Accounts()
+    for role in (await source.call_with_retries(methods.ROLE_LIST, rpc.AuthRoleListRequest())).roles:
         await destination.call(methods.ROLE_ADD, rpc.AuthRoleAddRequest(name=role), unless=(ROLE_EXISTS,))
-        told.roles += 1
+        accounts.roles += 1
         if role == ROOT:  # root has all permissions by its name
             continue
-        for permission in (await source.ask(methods.ROLE_GET, rpc.AuthRoleGetRequest(role=role))).perm:
+        for permission in (await source.call_with_retries(methods.ROLE_GET, rpc.AuthRoleGetRequest(role=role))).perm:
             request = rpc.AuthRoleGrantPermissionRequest(name=role, perm=permission)
-            await destination.ask(methods.ROLE_GRANT_PERMISSION, request)
+            await destination.call_with_retries(methods.ROLE_GRANT_PERMISSION, request)
     users = await names(source)
-    told.unknown = sorted(passwords.keys() - users)
+    accounts.unknown = sorted(passwords.keys() - users)
     for user in users:
-        told.users += 1
+        accounts.users += 1
         if not await _add(destination, user, passwords):
-            told.without_password.append(user)
-        for role in (await source.ask(methods.USER_GET, rpc.AuthUserGetRequest(name=user))).roles:
-            await destination.ask(methods.USER_GRANT_ROLE, rpc.AuthUserGrantRoleRequest(user=user, role=role))
-    return told
+            accounts.without_password.append(user)
+        for role in (await source.call_with_retries(methods.USER_GET, rpc.AuthUserGetRequest(name=user))).roles:
+            await destination.call_with_retries(
+                methods.USER_GRANT_ROLE, rpc.AuthUserGrantRoleRequest(user=user, role=role)
+            )
+    return accounts
 
 
 async def _add(destination: Side, user: str, passwords: Mapping[str, str | None]) -> bool:

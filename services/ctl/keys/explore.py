@@ -203,7 +203,7 @@ def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_
         (last,) = Rest(settings).get(f"/history/{path_of(key)}", limit=1)["versions"]
         wanted |= {"revision": last["revision"], **field("key", key)}
     rest = Rest(settings, HEAVY_S)
-    preview = rest.ask("POST", "/undo", {**wanted, "dry_run": True})
+    preview = rest.request("POST", "/undo", {**wanted, "dry_run": True})
     deleted = sum(each["change"] == "deleted" for each in preview["differences"])
     print(_effects(preview, deleted), file=sys.stderr)
     if dry_run:
@@ -215,7 +215,7 @@ def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_
             raise Failure("nothing was changed")
     if "partial" in preview:  # servers up to 0.2.0 know neither field
         wanted["previewed"] = preview["revision"]
-    answer = rest.ask("POST", "/undo", wanted)
+    answer = rest.request("POST", "/undo", wanted)
     rows = [[str(answer["restored"]), str(len(answer["left_out"])), str(answer["revision"])]]
     show(settings, answer, ["restored", "left out", "revision"], rows)
 

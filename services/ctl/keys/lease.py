@@ -27,7 +27,7 @@ def lease() -> None:
     """Lease related commands."""
 
 
-def lease_id(text: str) -> int:
+def parse_lease_id(text: str) -> int:
     """Parse a lease id in the form of the command line."""
     try:
         return go_text.parse_int(text, 16)
@@ -66,11 +66,11 @@ def revoke(settings: Settings, words: tuple[str, ...]) -> None:
     """Delete a lease and its keys."""
     if len(words) != 1:
         raise bad_arguments("lease revoke command needs 1 argument")
-    identity = lease_id(words[0])
+    lease_id = parse_lease_id(words[0])
     printer = settings.printer()
     with _trying("failed to revoke lease"):
-        answer = settings.call(methods.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=identity))
-    printer.revoke(identity, answer)
+        answer = settings.call(methods.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=lease_id))
+    printer.revoke(lease_id, answer)
 
 
 @command("<lease id>", Switch("--keys", help="Get keys attached to this lease"))
@@ -78,9 +78,9 @@ def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
     """Tell how long a lease has left."""
     if len(words) != 1:
         raise bad_arguments("lease timetolive command needs lease ID as argument")
-    identity = lease_id(words[0])
+    lease_id = parse_lease_id(words[0])
     printer = settings.printer()
-    answer = settings.listing(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=identity, keys=keys))
+    answer = settings.listing(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease_id, keys=keys))
     printer.time_to_live(answer, keys)
 
 
@@ -96,24 +96,24 @@ def keep_alive(settings: Settings, words: tuple[str, ...], once: bool) -> None:
     """Renew a lease until it is gone, or once."""
     if len(words) != 1:
         raise bad_arguments("lease keep-alive command needs lease ID as argument")
-    identity = lease_id(words[0])
+    lease_id = parse_lease_id(words[0])
     printer = settings.printer()
     if once:
         try:
-            printer.keep_alive(settings.run(lambda connection: renew(connection, identity)))
+            printer.keep_alive(settings.run(lambda connection: renew(connection, lease_id)))
         except Failure as failure:
             raise Failure(failure.text, BAD_CONNECTION) from failure
     else:
-        settings.follow(lambda client: _renew(client.connection, identity, printer))
+        settings.follow(lambda client: _renew(client.connection, lease_id, printer))
 
 
-async def _renew(connection: Connection, identity: int, printer: Printer) -> None:
+async def _renew(connection: Connection, lease_id: int, printer: Printer) -> None:
     while True:
         try:
-            answer = await renew(connection, identity)
+            answer = await renew(connection, lease_id)
         except LeaseExpiredError:
             if printer.is_simple:
-                line(f"lease {identity:016x} expired or revoked.")
+                line(f"lease {lease_id:016x} expired or revoked.")
             return
         except EtcdError:
             await asyncio.sleep(RETRY_S)

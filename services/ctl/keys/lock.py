@@ -38,12 +38,12 @@ def lock(settings: Settings, words: tuple[str, ...], ttl: int) -> None:
     async def hold(client: AsyncClient) -> int:
         nonlocal is_held
         async with client.lease(ttl) as lease:  # its revocation releases the lock
-            held = await client.lock_on(os.fsencode(words[0]), lease).acquire()
+            acquired = await client.lock_on(os.fsencode(words[0]), lease).acquire()
             is_held = True
             try:
                 if program:
-                    return await lease.run(_run(program, held))
-                await lease.run(_show(client, held, printer))
+                    return await lease.run(_run(program, acquired))
+                await lease.run(_show(client, acquired, printer))
                 await lease.lost.wait()
             except LeaseExpiredError:
                 pass

@@ -19,7 +19,7 @@ from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proto.rpc_pb2 import RequestOp
 
 PAGE: Final = 1000
-TELL_S: Final = 30.0
+REPORT_S: Final = 30.0
 TXN_OPS: Final = 128
 TXN_BYTES: Final = 512 * 1024  # a member accepts 1.5 MiB by default
 
@@ -83,11 +83,11 @@ def make_mirror(
             await sign_in(source.connection)
             await sign_in(copy.connection)
             mirror = Mirror(source, copy, os.fsencode(prefix), os.fsencode(target), max_txn_ops)
-            telling = asyncio.create_task(mirror.tell())
+            reporting = asyncio.create_task(mirror.report_progress())
             try:
                 await mirror.run(rev)
             finally:
-                telling.cancel()
+                reporting.cancel()
 
     complete(work())
 
@@ -95,14 +95,14 @@ def make_mirror(
 def _by_size(kvs: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
     """Split pairs into requests that a member accepts. A pair above the limit forms a request of its own."""
     piece: list[KeyValue] = []
-    held = 0
+    piece_bytes = 0
     for kv in kvs:
         size = len(kv.key) + len(kv.value)
-        if piece and held + size > TXN_BYTES:
+        if piece and piece_bytes + size > TXN_BYTES:
             yield piece
-            piece, held = [], 0
+            piece, piece_bytes = [], 0
         piece.append(kv)
-        held += size
+        piece_bytes += size
     yield piece
 
 
@@ -117,10 +117,10 @@ class Mirror:
         self._ops_max = ops_max
         self.total = 0  # keys written or deleted so far
 
-    async def tell(self) -> None:
+    async def report_progress(self) -> None:
         """Print the total at intervals."""
         while True:
-            await asyncio.sleep(TELL_S)
+            await asyncio.sleep(REPORT_S)
             line(str(self.total))
 
     async def run(self, rev: int = 0) -> None:

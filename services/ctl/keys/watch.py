@@ -27,14 +27,14 @@ from quorate.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class WatchOrder:
     """A requested watcher, and the command to run for each of its events."""
 
     request: WatchCreateRequest
     program: tuple[str, ...]
 
 
-def wanted(words: tuple[str, ...], prefix: bool, rev: int, prev_kv: bool, progress_notify: bool) -> Wanted:
+def parse_order(words: tuple[str, ...], prefix: bool, rev: int, prev_kv: bool, progress_notify: bool) -> WatchOrder:
     """Parse the words. Those after `--` are a command; keys may come from the environment."""
     cut = words.index("--") if "--" in words else len(words)
     keys, program = words[:cut], words[cut + 1 :]
@@ -52,7 +52,7 @@ def wanted(words: tuple[str, ...], prefix: bool, rev: int, prev_kv: bool, progre
     request = WatchCreateRequest(
         key=key, range_end=range_end, start_revision=rev, prev_kv=prev_kv, progress_notify=progress_notify
     )
-    return Wanted(request, program)
+    return WatchOrder(request, program)
 
 
 @command(
@@ -72,9 +72,9 @@ def watch(settings: Settings, words: tuple[str, ...], interactive: bool, **flags
     """
     printer = settings.printer()
     if interactive:
-        settings.follow(lambda client: _with_children(_converse(client, printer)))
+        settings.follow(lambda client: _with_children(_run_interactive(client, printer)))
         return
-    one = wanted(words, **flags)  # type: ignore[arg-type]
+    one = parse_order(words, **flags)  # type: ignore[arg-type]
 
     async def follow(client: AsyncClient) -> None:
         following = _follow(_opened(client, one), one, printer)
@@ -92,11 +92,11 @@ async def _with_children(work: Coroutine[Any, Any, None]) -> None:
         signal.raise_signal(stopped.number)
 
 
-def _opened(client: AsyncClient, one: Wanted) -> AsyncWatch:
+def _opened(client: AsyncClient, one: WatchOrder) -> AsyncWatch:
     return AsyncWatch(client.connection, one.request, hasleader=True)
 
 
-async def _follow(watching: AsyncWatch, one: Wanted, printer: Printer) -> None:
+async def _follow(watching: AsyncWatch, one: WatchOrder, printer: Printer) -> None:
     try:
         async for response in watching:
             printer.watch(response)
@@ -130,10 +130,10 @@ def _quoted(program: tuple[str, ...]) -> str:
     return f"[{' '.join(go_text.quote(os.fsencode(word)) for word in program)}]"
 
 
-async def _converse(client: AsyncClient, printer: Printer) -> None:
+async def _run_interactive(client: AsyncClient, printer: Printer) -> None:
     followers: list[asyncio.Task[None]] = []
     try:
-        await _obey(client, printer, followers)
+        await _read_orders(client, printer, followers)
     finally:
         for follower in followers:
             follower.cancel()
@@ -141,13 +141,13 @@ async def _converse(client: AsyncClient, printer: Printer) -> None:
     raise Failure("error reading watch request line: EOF", INVALID_INPUT)
 
 
-async def _obey(client: AsyncClient, printer: Printer, followers: list[asyncio.Task[None]]) -> None:
+async def _read_orders(client: AsyncClient, printer: Printer, followers: list[asyncio.Task[None]]) -> None:
     watchers: list[AsyncWatch] = []
     while text := await asyncio.to_thread(sys.stdin.buffer.readline):
         shown = text.decode(errors="surrogateescape").rstrip("\n")
         match _tokens(shown):
             case ["watch", *rest]:
-                one = _asked(rest)
+                one = _parse_line(rest)
                 if one is not None:
                     watchers.append(_opened(client, one))
                     followers.append(asyncio.create_task(_follow(watchers[-1], one, printer)))
@@ -158,11 +158,11 @@ async def _obey(client: AsyncClient, printer: Printer, followers: list[asyncio.T
                 print(f"Invalid command {shown} (only support watch)", file=sys.stderr, flush=True)
 
 
-def _asked(tokens: list[str]) -> Wanted | None:
+def _parse_line(tokens: list[str]) -> WatchOrder | None:
     try:
         flags = watch.read(tokens)
         flags.pop("interactive")
-        return wanted(**flags)
+        return parse_order(**flags)
     except (Failure, click.ClickException) as wrong:
         shown = wrong.text if isinstance(wrong, Failure) else wrong.format_message()
         print(f"Invalid command watch {' '.join(tokens)} ({shown})", file=sys.stderr, flush=True)

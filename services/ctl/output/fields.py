@@ -28,8 +28,8 @@ class Fields(Printer):
 
     name = "fields"
 
-    def _id(self, name: str, identity: int) -> None:
-        _field(name, f"{identity:x}" if self._hex else identity)
+    def _id(self, name: str, number: int) -> None:
+        _field(name, f"{number:x}" if self._hex else number)
 
     def _header(self, header: rpc.ResponseHeader) -> None:
         self._id("ClusterID", header.cluster_id)

@@ -27,12 +27,12 @@ def plain(message: Message) -> dict[str, Any]:
                 shown[field.name] = [_value(field, one) for one in value]
         elif field.message_type is not None:
             if message.HasField(field.name):
-                held = _value(field, value)
+                converted = _value(field, value)
                 oneof = field.containing_oneof
                 if oneof is not None:
-                    shown[_ONEOFS[oneof.name]] = {field.name: held}
+                    shown[_ONEOFS[oneof.name]] = {field.name: converted}
                 else:
-                    shown[field.name] = held
+                    shown[field.name] = converted
         elif value:
             shown[field.name] = _value(field, value)
     return shown

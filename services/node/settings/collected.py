@@ -46,7 +46,7 @@ class Settings:
         except ValueError as error:  # a NUL in what becomes a path
             raise Invalid(str(error)) from None
 
-    def take_all(self, given: Container[str], readers: Mapping[str, Callable[[str], Any]]) -> list[str]:
+    def add_all(self, given: Container[str], readers: Mapping[str, Callable[[str], Any]]) -> list[str]:
         """Read each named setting. Each reader gets the flag whose value it reads. Returns the unknown names.
 
         `given` holds names that an old spelling must not contradict. Today's names are read first, because old names
@@ -55,17 +55,17 @@ class Settings:
         for name, read in readers.items():
             if name in FLAGS:
                 self.values[FLAGS[name].attribute] = read(name)
-        return [name for name, read in readers.items() if name not in FLAGS and not self._take_old(name, read, given)]
+        return [name for name, read in readers.items() if name not in FLAGS and not self._add_old(name, read, given)]
 
-    def _take_old(self, name: str, read: Callable[[str], Any], given: Container[str]) -> bool:
+    def _add_old(self, name: str, read: Callable[[str], Any], given: Container[str]) -> bool:
         if name in old_names.GATES:
-            self._take_gate(name, str(read(name)).lower())
+            self._add_gate(name, str(read(name)).lower())
         elif name in old_names.RENAMED:
-            self._take_renamed(name, read, given)
+            self._add_renamed(name, read, given)
         elif name in old_names.WITHOUT_EFFECT:
-            idle = old_names.WITHOUT_EFFECT[name]
-            if read(name) != idle.default:
-                self.note("warn", f"--{name} has no effect: {idle.reason}")
+            no_effect = old_names.WITHOUT_EFFECT[name]
+            if read(name) != no_effect.default:
+                self.note("warn", f"--{name} has no effect: {no_effect.reason}")
         elif name == old_names.DEBUG:
             if read(name) and "log-level" not in given:
                 self.values["log_level"] = "debug"
@@ -77,7 +77,7 @@ class Settings:
             return False
         return True
 
-    def _take_renamed(self, name: str, read: Callable[[str], Any], given: Container[str]) -> None:
+    def _add_renamed(self, name: str, read: Callable[[str], Any], given: Container[str]) -> None:
         flag = FLAGS[old_names.RENAMED[name]]
         if flag.name in given:
             raise Invalid(f"both --{name} and --{flag.name} flags are set. Use only --{flag.name}")
@@ -87,7 +87,7 @@ class Settings:
             f"--{name} is deprecated in 3.6 and will be decommissioned in 3.7. Use '--{flag.name}' instead.",
         )
 
-    def _take_gate(self, name: str, value: str) -> None:
+    def _add_gate(self, name: str, value: str) -> None:
         gate = old_names.GATES[name]
         gates = self.values.get("feature_gates", "")
         if f"{gate}=" in gates:

@@ -98,9 +98,9 @@ def read(path: Path) -> Settings:
     given = {key.lower(): value for key, value in _document(path).items() if value is not None}
     given = {key: value for key, value in given.items() if not (flags.kind_of(key) == URLS and value in ("", []))}
     readers = {key: partial(_value, value, settings) for key, value in given.items() if key not in _SECTIONS}
-    unknown = settings.take_all(given, readers)
+    unknown = settings.add_all(given, readers)
     for section in _SECTIONS.keys() & given.keys():
-        unknown += _take_section(section, given[section], settings)
+        unknown += _add_section(section, given[section], settings)
     for key in unknown:
         similar = meant(key.removeprefix("etcd_"), [*FLAGS, *_SECTIONS])
         settings.note(
@@ -160,7 +160,7 @@ def _hint(text: str) -> str:
     return ""
 
 
-def _take_section(section: str, content: object, settings: Settings) -> list[str]:
+def _add_section(section: str, content: object, settings: Settings) -> list[str]:
     """Read the keys of a section; returns the unknown ones."""
     if not isinstance(content, dict):
         raise Invalid(f"invalid {section}: it has to be a map of settings")

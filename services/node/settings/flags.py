@@ -70,7 +70,7 @@ class UsageError(Exception):
     """The command line cannot be parsed. The process prints the usage and exits with 2."""
 
 
-class HelpAsked(Exception):
+class HelpRequested(Exception):
     """-h or --help was given."""
 
 
@@ -198,7 +198,7 @@ def parse_arguments(arguments: list[str]) -> CommandLine:
         if not name or name.startswith("-") or word.startswith(("-=", "--=")):
             raise UsageError(f"bad flag syntax: {word}")
         if name in ("h", "help"):
-            raise HelpAsked
+            raise HelpRequested
         if not known(name):
             similar = meant(name, (*FLAGS, *OWN_FLAGS))
             raise UsageError(f"flag provided but not defined: -{name}{similar and f'; did you mean --{similar}?'}")

@@ -53,7 +53,7 @@ PROXY_CURE: Final = (
 DEBUG: Final = "debug"  # 3.4's form of --log-level=debug
 
 
-class Idle(NamedTuple):
+class NoEffect(NamedTuple):
     """A name without effect: how its value is read, the value that requests nothing, and the reason."""
 
     kind: str
@@ -65,13 +65,13 @@ _NO_PROXY: Final = "there is no v2 proxy"
 _NEVER_READ: Final = "etcd itself has not read it since its first years"
 
 WITHOUT_EFFECT: Final = {
-    "proxy-failure-wait": Idle("int", 5000, _NO_PROXY),
-    "proxy-refresh-interval": Idle("int", 30000, _NO_PROXY),
-    "proxy-dial-timeout": Idle("int", 1000, _NO_PROXY),
-    "proxy-write-timeout": Idle("int", 5000, _NO_PROXY),
-    "proxy-read-timeout": Idle("int", 0, _NO_PROXY),
-    "log-package-levels": Idle("str", "", "--log-level is the level of all parts"),
-    **dict.fromkeys(("force", "v", "vv", "snapshot"), Idle("bool", False, _NEVER_READ)),
+    "proxy-failure-wait": NoEffect("int", 5000, _NO_PROXY),
+    "proxy-refresh-interval": NoEffect("int", 30000, _NO_PROXY),
+    "proxy-dial-timeout": NoEffect("int", 1000, _NO_PROXY),
+    "proxy-write-timeout": NoEffect("int", 5000, _NO_PROXY),
+    "proxy-read-timeout": NoEffect("int", 0, _NO_PROXY),
+    "log-package-levels": NoEffect("str", "", "--log-level is the level of all parts"),
+    **dict.fromkeys(("force", "v", "vv", "snapshot"), NoEffect("bool", False, _NEVER_READ)),
     **dict.fromkeys(
         (
             "cluster-active-size",
@@ -84,7 +84,7 @@ WITHOUT_EFFECT: Final = {
             "peer-election-timeout",
             "retry-interval",
         ),
-        Idle("str", "", _NEVER_READ),
+        NoEffect("str", "", _NEVER_READ),
     ),
 }
 

@@ -69,7 +69,7 @@ def _from_flags(line: CommandLine, environment: Mapping[str, str]) -> Settings:
     settings = Settings()
     texts = dict(line.values)
     _add_environment(texts, environment, settings)
-    settings.take_all(texts, {name: partial(flags.read_text, text=text) for name, text in texts.items()})
+    settings.add_all(texts, {name: partial(flags.read_text, text=text) for name, text in texts.items()})
     if "listen_client_urls" in settings.values and "advertise_client_urls" not in settings.values:
         settings.values["advertise_client_urls"] = []
     return settings

@@ -11,7 +11,7 @@ import click
 import pytest
 
 from quorate.ctl.files import backup
-from quorate.ctl.files.restore import Wishes, restore
+from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, kv_pb2
 from quorate.storage.backup import importer, restoration
@@ -50,7 +50,7 @@ def change(path: Path, statement: str, *values: Any) -> None:
 def restored(path: Path) -> Path:
     """The database of a member that was restored from the file."""
     config = Config(data_dir=str(path.with_name("data")))
-    restore(path, config, Wishes(skip_hash_check=True, bump_revision=5, mark_compacted=True))
+    restore(path, config, RestoreOptions(skip_hash_check=True, bump_revision=5, mark_compacted=True))
     return config.database_path
 
 
@@ -109,7 +109,7 @@ def test_impossible_indexes_are_damage(image: Path, column: str, value: int) -> 
 def test_a_raised_revision_stays_below_the_last(image: Path) -> None:
     config = Config(data_dir=str(image.with_name("data")))
     with pytest.raises(DamagedDatabase, match="stands where none can"):
-        restore(image, config, Wishes(skip_hash_check=True, bump_revision=REVISION_MAX, mark_compacted=True))
+        restore(image, config, RestoreOptions(skip_hash_check=True, bump_revision=REVISION_MAX, mark_compacted=True))
     assert not config.database_path.exists()
 
 
