@@ -18,9 +18,9 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from harness.nodes.ports import free_ports
 from quorate.node.places import CONFIG_VARIABLE
 from quorate.node.settings.config import Config, render
+from quorate.testing.ports import free_ports
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,

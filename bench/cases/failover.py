@@ -16,7 +16,9 @@ import grpc
 
 from bench.cases.basic import Case, Context, Figures, Goal
 from bench.generator import messages
-from harness.nodes import processes, servers
+from harness.deadlines import wait_until
+from harness.nodes import servers
+from quorate.testing import members
 
 KILLS: Final = 5
 EVERY_S: Final = 0.005  # between two puts
@@ -102,13 +104,13 @@ def _without_leader_ms(cluster: servers.Cluster) -> float:
     leader = cluster.leader()
     others = [node for node in cluster.nodes if node is not leader]
     with putting([grpc.insecure_channel(node.endpoint) for node in others]) as puts:
-        servers.wait_until(lambda: len(puts.answered) > ANSWERS_BEFORE, AGAIN_S_MAX, "puts are answered")
-        pids = processes.marked(leader.mark)
+        wait_until(lambda: len(puts.answered) > ANSWERS_BEFORE, "puts are answered", AGAIN_S_MAX)
+        pids = members.marked(leader.mark)
         killed = time.monotonic()
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
         settled = killed + SETTLED_S
-        servers.wait_until(lambda: puts.first_after(settled) is not None, AGAIN_S_MAX, "puts are answered again")
+        wait_until(lambda: puts.first_after(settled) is not None, "puts are answered again", AGAIN_S_MAX)
         first = puts.first_after(settled)
         assert first is not None
     leader.kill()

@@ -17,6 +17,7 @@ import grpc
 
 from bench.cases.basic import Case, Context, Figures, Goal
 from bench.generator import engine, messages
+from harness.deadlines import wait_until
 from harness.nodes import servers
 
 VALUE_BYTES: Final = 8 * 1024
@@ -74,7 +75,7 @@ def wait_until_idle(cluster: servers.Cluster) -> None:
         time.sleep(1.0)
         return cluster.usage().cpu_seconds - before < IDLE_CPU_SHARE
 
-    servers.wait_until(is_idle, CALL_S_MAX, "the server does not become idle")
+    wait_until(is_idle, "the server does not become idle", CALL_S_MAX)
 
 
 @contextmanager

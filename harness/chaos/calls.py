@@ -43,7 +43,7 @@ class AsyncCaller:
 
     async def unary(self, name: str, request: Message, timeout_s: float) -> Any:
         """The answer to one call."""
-        await self.person.come_in(self, timeout_s)
+        await self.person.come_in(self.login, timeout_s)
         token = self.person.token
         try:
             return await self._called(name)(request, timeout=timeout_s, metadata=self.person.metadata)

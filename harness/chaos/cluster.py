@@ -12,6 +12,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from pathlib import Path
 from typing import Final, TypeGuard
 
@@ -22,13 +23,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from harness.chaos.calls import AsyncCaller
 from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.links import Network
-from harness.chaos.starts import PASSING, Starts
+from harness.chaos.starts import PASSING, Situation, Starts
 from harness.chaos.users import Person
 from harness.chaos.verdicts import Late
 from harness.nodes import processes, servers
-from harness.nodes.ports import free_ports
 from harness.nodes.servers import HOST, Node
 from quorate.proto import rpc_pb2
+from quorate.testing.members import marked
 
 # Small segments make many files that can be lost. Each has to hold more than `wal.STATE_RESERVE_BYTES`.
 SEGMENT_BYTES: Final = (96 << 10, 256 << 10, 2 << 20)
@@ -52,29 +53,19 @@ KNOBS: Final[Mapping[str, tuple[tuple[str, ...], ...]]] = {
 class Member(Node):
     """A node whose data directory is on its own disk."""
 
-    __slots__ = (
-        "began",
-        "busy",
-        "disk",
-        "lives",
-        "may_trace",
-        "paused_pids",
-        "plain",
-        "starts",
-        "stopped_by",
-        "troubles",
-    )
-
-    disk: Disk | None
-    plain: servers.Product  # its program, with the real clocks of this machine
-    busy: asyncio.Lock  # held by whoever stops and starts the whole node
-    stopped_by: list[str]  # faults that may end the node; any other end is a finding
-    troubles: list[str]  # other faults that may keep it from serving
-    may_trace: bool  # stack traces in its log are expected: a disk failed, or libfaketime breaks sleep
-    paused_pids: set[int]  # services that a fault paused, so that the node may kill them as hanging
-    lives: int  # number of starts
-    began: float  # monotonic time of the last start
-    starts: Starts  # refused ones
+    def __init__(self, product: servers.Product, name: str, directory: Path) -> None:
+        super().__init__(product, name, directory)
+        self.data_dir = directory / f"{name}.disk" / "data"
+        self.disk: Disk | None = None
+        self.plain = product  # its program, with the real clocks of this machine
+        self.busy = asyncio.Lock()  # held by whoever stops and starts the whole node
+        self.stopped_by: list[str] = []  # faults that may end the node; any other end is a finding
+        self.troubles: list[str] = []  # other faults that may keep it from serving
+        self.may_trace = False  # stack traces in its log are expected: a disk failed, or libfaketime breaks sleep
+        self.paused_pids: set[int] = set()  # services that a fault paused, so that the node may kill them as hanging
+        self.lives = 0  # number of starts
+        self.began = 0.0  # monotonic time of the last start
+        self.starts = Starts()  # refused ones
 
     def start(self) -> None:
         self.lives += 1
@@ -93,10 +84,6 @@ class Member(Node):
     def free_bytes(self) -> int:
         """The free space of its disk."""
         return shutil.disk_usage(self.data_dir.parent).free
-
-    @property
-    def data_dir(self) -> Path:
-        return self.directory / f"{self.name}.disk" / "data"
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +141,7 @@ class Battlefield:
     def note_processes(self) -> None:
         """Note the state of each process as the kernel reports it, to explain a standstill afterwards."""
         for node in self.nodes:
-            for pid in processes.marked(node.mark):
+            for pid in marked(node.mark):
                 with suppress(OSError):
                     state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
                     waits = [path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/wchan")]
@@ -209,13 +196,18 @@ class Battlefield:
             for node in self.nodes:
                 await self.look_after(node)
 
+    def _situation(self, node: Member) -> Situation:
+        others = [port for number, port in enumerate(self.network.ports) if self.nodes[number] is not node]
+        is_full = any("ENOSPC" in why for why in node.stopped_by)
+        return Situation(lambda: 0 if is_full else node.free_bytes(), others)
+
     async def look_after(self, node: Member) -> None:
         """Restart the node if it has ended and no fault holds it."""
         process, starts = node.process, node.starts
         if process is None or node.busy.locked():
             return
         if starts.reason:
-            starts.look(time.monotonic(), await PASSING[starts.reason](self, node))
+            starts.look(time.monotonic(), await PASSING[starts.reason](self._situation(node)))
             if node.process is not process or node.busy.locked():  # a fault took the node meanwhile
                 return
         if process.poll() is None:
@@ -278,30 +270,15 @@ def _with_segments(product: servers.Product, seed: int) -> servers.Product:
     return replace(product, environment={**product.environment, "QUORATE_WAL_SEGMENT_BYTES": str(segment_bytes)})
 
 
-def _members(
-    product: servers.Product, directory: Path, size: int, ports: list[int], proxies: list[int], flags: tuple[str, ...]
-) -> list[Member]:
-    names = [f"m{number}" for number in range(size)]
-    initial = ",".join(f"{name}=http://{HOST}:{proxy}" for name, proxy in zip(names, proxies, strict=True))
-    members = []
-    for number, name in enumerate(names):
-        client = f"http://{HOST}:{ports[number]}"
-        arguments = (
-            *("--name", name),
-            *("--data-dir", str(directory / f"{name}.disk" / "data")),
-            *("--listen-client-urls", client, "--advertise-client-urls", client),
-            *("--listen-peer-urls", f"http://{HOST}:{ports[size + number]}"),
-            *("--initial-advertise-peer-urls", f"http://{HOST}:{proxies[number]}"),
-            *("--initial-cluster", initial),
-            *("--log-level", "info"),
-            *flags,
-        )
-        member = Member(product, name, directory, ports[number], ports[size + number], arguments)
-        member.plain, member.busy, member.stopped_by, member.troubles = product, asyncio.Lock(), [], []
-        member.disk, member.lives, member.may_trace, member.starts = None, 0, False, Starts()
-        member.paused_pids = set()
-        members.append(member)
-    return members
+def _set_flags(members: list[Member], proxies: list[int], flags: tuple[str, ...]) -> None:
+    """Each member listens on its own peer port, and is known by the port of its proxy."""
+    urls = {member.name: f"http://{HOST}:{proxy}" for member, proxy in zip(members, proxies, strict=True)}
+    for member in members:
+        own = member.own_flags(members)
+        values = dict(zip(own[::2], own[1::2], strict=True))
+        values["--initial-advertise-peer-urls"] = urls[member.name]
+        values["--initial-cluster"] = ",".join(f"{name}={url}" for name, url in urls.items())
+        member.flags = (*chain.from_iterable(values.items()), "--log-level", "info", *flags)
 
 
 @asynccontextmanager
@@ -313,8 +290,6 @@ async def battlefield(
     """
     directory = Path(tempfile.mkdtemp(prefix="quorate-chaos-"))
     network = Network(seed)
-    ports = free_ports(2 * size)
-    await network.open(ports[size:])
     knobs = _draw_knobs(seed)
     users = _draw_users(seed, directory)
     if users is not None:
@@ -322,7 +297,9 @@ async def battlefield(
     flags = tuple(word for words in knobs.values() for word in words)
     today = _with_segments(servers.quorate(), seed)
     first = today if product is None else _with_segments(product, seed)
-    members = _members(first, directory, size, ports, network.ports, flags)
+    members = [Member(first, f"m{number}", directory) for number in range(size)]
+    await network.open([member.peer_port for member in members])
+    _set_flags(members, network.ports, flags)
     root = Person("root")
     callers = {member.name: AsyncCaller(member.endpoint, root) for member in members}
     field_ = Battlefield(seed, directory, members, network, callers, knobs, today, users)
@@ -378,7 +355,7 @@ async def until_ready(field: Battlefield, node: Member, within_s: float = READY_
 
 def signal_all(node: Node, number: int) -> list[int]:
     """Send a signal to all processes of a node."""
-    pids = processes.marked(node.mark)
+    pids = marked(node.mark)
     for pid in pids:
         with suppress(ProcessLookupError):
             os.kill(pid, number)

@@ -24,7 +24,7 @@ from harness.checking.watches import Log, Watching, check_watch
 from harness.nodes import servers
 
 if TYPE_CHECKING:
-    from harness.chaos.run import Clients
+    from harness.chaos.clients.workload import Clients
 
 FIGURES: Final = Path("build") / "chaos" / "figures.jsonl"
 FINDINGS_MAX: Final = 20

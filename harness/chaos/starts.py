@@ -11,13 +11,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from http.client import HTTPException
-from typing import TYPE_CHECKING, Final
+from typing import Final, NamedTuple
 from urllib.request import urlopen
 
 from harness.chaos.links import HOST
-
-if TYPE_CHECKING:
-    from harness.chaos.cluster import Battlefield, Member
 
 ROOM_BYTES: Final = 8 << 20  # enough for a start with the largest segments of a run
 ANSWER_S: Final = 1.0
@@ -54,23 +51,28 @@ class Starts:
             self.reason = ""
 
 
-async def _has_no_room(field: Battlefield, node: Member) -> bool:
-    return node.free_bytes() < ROOM_BYTES or any("ENOSPC" in why for why in node.stopped_by)
+class Situation(NamedTuple):
+    """What a start of a node depends on."""
+
+    free_bytes: Callable[[], int]
+    peer_ports: list[int]  # of the other nodes
 
 
-async def _reaches_nobody(field: Battlefield, node: Member) -> bool:
-    return not any(await _answers(field, node))
+async def _has_no_room(situation: Situation) -> bool:
+    return situation.free_bytes() < ROOM_BYTES
 
 
-async def _misses_somebody(field: Battlefield, node: Member) -> bool:
-    return not all(await _answers(field, node))
+async def _reaches_nobody(situation: Situation) -> bool:
+    return not any(await _answers(situation))
 
 
-async def _answers(field: Battlefield, node: Member) -> list[bool]:
-    """For each other node, whether it tells a new member who belongs to the cluster."""
-    own = field.nodes.index(node)
-    ports = [port for number, port in enumerate(field.network.ports) if number != own]
-    return await asyncio.gather(*(asyncio.to_thread(_tells_members, port) for port in ports))
+async def _misses_somebody(situation: Situation) -> bool:
+    return not all(await _answers(situation))
+
+
+async def _answers(situation: Situation) -> list[bool]:
+    """For each other node, whether it lists the members of the cluster."""
+    return await asyncio.gather(*(asyncio.to_thread(_tells_members, port) for port in situation.peer_ports))
 
 
 def _tells_members(port: int) -> bool:
@@ -80,7 +82,7 @@ def _tells_members(port: int) -> bool:
 
 
 # Parts of sentences, each with the question whether its reason lasts.
-PASSING: Final[Mapping[str, Callable[[Battlefield, Member], Awaitable[bool]]]] = {
+PASSING: Final[Mapping[str, Callable[[Situation], Awaitable[bool]]]] = {
     "No space left on device": _has_no_room,
     "cannot fetch cluster info from peer urls": _reaches_nobody,
     "error validating peerURLs": _misses_somebody,  # the members that answer have not heard of this one yet

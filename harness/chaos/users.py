@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from collections.abc import Awaitable, Callable
+from typing import Final
 
 import grpc
 
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
 
-if TYPE_CHECKING:
-    from harness.chaos.calls import AsyncCaller
+Login = Callable[[rpc_pb2.AuthenticateRequest, float], Awaitable[rpc_pb2.AuthenticateResponse]]
 
 PASSWORD: Final = "secret"
 # The token is missing, expired, or older than a change of users. The request had no effect; the client logs in again.
@@ -33,7 +33,7 @@ class Person:
     def metadata(self) -> tuple[tuple[str, str], ...]:
         return (("token", self.token),) if self.token else ()
 
-    async def come_in(self, caller: AsyncCaller, timeout_s: float) -> None:
+    async def come_in(self, login: Login, timeout_s: float) -> None:
         """Log in if a token is needed. Raises `grpc.RpcError` if the member does not issue one."""
         if self.token or not self._is_asked:
             return
@@ -42,7 +42,7 @@ class Person:
                 return
             request = rpc_pb2.AuthenticateRequest(name=self.name, password=PASSWORD)
             try:
-                self.token = (await caller.login(request, timeout_s)).token
+                self.token = (await login(request, timeout_s)).token
             except grpc.aio.AioRpcError as error:
                 if error.details() != errors.AUTH_NOT_ENABLED.text:
                     raise
@@ -59,7 +59,7 @@ class Person:
 class Stranger(Person):
     """A caller who keeps an invalid token and never logs in."""
 
-    async def come_in(self, caller: AsyncCaller, timeout_s: float) -> None:
+    async def come_in(self, login: Login, timeout_s: float) -> None:
         return
 
     def refused(self, token: str, text: str) -> None:

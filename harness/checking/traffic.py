@@ -14,7 +14,7 @@ import grpc
 
 from harness.callers.rpc import Caller, refusal
 from harness.checking.history import Change, Fate, Kind, Operation
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from quorate.proto import kv_pb2, rpc_pb2
 
 TIMEOUT_S: Final = 8.0  # above etcd's own 7 s, so that the server's error arrives first

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Sized
+from collections.abc import Iterator, Sized
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.deadlines import MissedDeadline
+from harness.deadlines import until
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.frames import PeerMessage
 from quorate.consensus.peers.snapshot_transfer import Snapshot
@@ -245,16 +245,6 @@ class NoNetwork:
 
     def send_snapshot(self, member: Member, snapshot: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:
         self.transfers.append((member, snapshot))
-
-
-async def until(condition: Callable[[], object], deadline_s: float = DEADLINE_S) -> None:
-    """Wait for `condition`."""
-    loop = asyncio.get_running_loop()
-    end = loop.time() + deadline_s
-    while not condition():
-        if loop.time() > end:
-            raise MissedDeadline("the condition did not come true in time")
-        await asyncio.sleep(0.001)
 
 
 async def grown(items: Sized, size: int) -> None:

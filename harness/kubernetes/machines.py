@@ -13,9 +13,9 @@ from typing import Final
 
 import yaml
 
-from harness.nodes import processes
 from harness.nodes.servers import Product
 from quorate.node.check import health
+from quorate.testing.members import MARK, end, new_mark
 
 PHASES: Final = ("certs all", "kubeconfig all", "etcd local", "control-plane all")
 PROGRAMS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
@@ -69,11 +69,11 @@ class Machine:
 
     def stop(self, *names: str) -> None:
         for name in names:
-            processes.end(*self.pods.pop(name))
+            end(*self.pods.pop(name))
 
     def kill(self, *names: str) -> None:
         for name in names:
-            processes.kill(*self.pods.pop(name))
+            end(*self.pods.pop(name), kill_after_s=0)
 
     def is_ready(self) -> bool:
         """The answer to the pod's readiness probe."""
@@ -94,7 +94,7 @@ class Machine:
         return [word.replace("=/", f"={self.root}/") for word in container["command"]]
 
     def _start(self, pod: str, command: list[str], environment: dict[str, str]) -> None:
-        mark = processes.new_mark()
+        mark = new_mark()
         with (self.root / f"{pod}.log").open("ab") as log:
-            variables = {"PATH": os.environ["PATH"], **environment, processes.MARK: mark}
+            variables = {"PATH": os.environ["PATH"], **environment, MARK: mark}
             self.pods[pod] = subprocess.Popen(command, env=variables, cwd=self.root, stdout=log, stderr=log), mark

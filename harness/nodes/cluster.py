@@ -11,19 +11,19 @@ and ended even if a test killed their supervisor. If a test fails inside the blo
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Final, Literal
 
-from harness import deadlines
+from harness.deadlines import BACK_WITHIN_S, wait_until
 from harness.nodes import processes, servers
 from harness.nodes.servers import Cluster, Node
+from quorate.testing import members
 
 Service = Literal["consensus", "storage", "watch", "api"]
 SERVICES: Final[tuple[Service, ...]] = ("consensus", "storage", "watch", "api")
-BACK_WITHIN_S: Final = 90.0  # generous, because the machine may be running thirty other busy processes
 
 
 @contextmanager
@@ -52,7 +52,7 @@ def product_cluster(product: servers.Product, size: int = 1, *flags: str, ready:
 def service_pids(node: Node, service: Service) -> list[int]:
     """The live processes of a node's service; api may have several."""
     needle = f"-m quorate.{service} "
-    return sorted(pid for pid in processes.marked(node.mark) if needle in f"{processes.command_line(pid)} ")
+    return sorted(pid for pid in members.marked(node.mark) if needle in f"{processes.command_line(pid)} ")
 
 
 def service_pid(node: Node, service: Service, within_s: float = BACK_WITHIN_S) -> int:
@@ -91,7 +91,7 @@ def paused(node: Node, *services: Service) -> Iterator[None]:
     The node restarts a single service that stands still for about a quarter of a minute.
     """
     pids = [pid for service in services for pid in service_pids(node, service)]
-    pids = pids if services else processes.marked(node.mark)
+    pids = pids if services else members.marked(node.mark)
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     try:
@@ -124,8 +124,3 @@ def page(node: Node, path: str, body: str | None = None, timeout_s: float = 30.0
             return answer.status, answer.read().decode()
     except (OSError, HTTPException) as error:
         return 0, repr(error)
-
-
-def wait_until(condition: Callable[[], bool], what: str, within_s: float = BACK_WITHIN_S) -> None:
-    """Poll until the condition holds. Raises `MissedDeadline` with `what` if the time runs out."""
-    deadlines.wait_until(condition, what, within_s)

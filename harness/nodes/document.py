@@ -19,10 +19,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from harness.nodes import processes, servers
-from harness.nodes.cluster import wait_until
-from harness.nodes.ports import free_port
+from harness.deadlines import wait_until
+from harness.nodes import servers
 from harness.programs.etcd import etcdctls
+from quorate.testing import members
+from quorate.testing.ports import free_port
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 DOCS: Final = ROOT / "docs"
@@ -84,7 +85,7 @@ class Shell:
 
     def __init__(self, directory: Path, environment: dict[str, str] | None = None) -> None:
         self.directory = directory
-        self.mark = processes.new_mark()
+        self.mark = members.new_mark()
         self._nodes: list[Running] = []
         self._started = 0
         self._ports: dict[str, str] = {}
@@ -97,7 +98,7 @@ class Shell:
         if etcdctls():
             (programs / "etcdctl").symlink_to(next(iter(etcdctls().values())))
         path = f"{programs}{os.pathsep}{os.environ['PATH']}"
-        own = {**servers.quorate().environment, "PATH": path, processes.MARK: self.mark}
+        own = {**servers.quorate().environment, "PATH": path, members.MARK: self.mark}
         self._environment = {**os.environ, **own, **(environment or {})}
 
     def run(self, text: str) -> str:
@@ -172,7 +173,7 @@ class Shell:
             if running.process.poll() is None:
                 running.process.terminate()
         for running in self._nodes:
-            processes.end(running.process, self.mark)
+            members.end(running.process, self.mark)
 
     def _port(self, named: str) -> str:
         if named not in self._ports:

@@ -7,9 +7,8 @@ from collections.abc import Callable, Iterable
 import grpc
 
 from harness.callers.rpc import calling, refusal
-from harness.deadlines import MissedDeadline
+from harness.deadlines import MissedDeadline, wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import wait_until
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2 as rpc
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from harness.deadlines import MissedDeadline
 from harness.nodes import servers
-from harness.nodes.ports import free_port
+from quorate.testing.ports import free_port
 
 STARTS_WITHIN_S = 30.0
 ENDS_WITHIN_S = 20.0

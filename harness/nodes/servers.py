@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,25 +20,20 @@ from urllib.request import urlopen
 
 from bench.generator import engine, messages
 from bench.generator.http2 import ProtocolError
-from harness.deadlines import MissedDeadline
+from harness.deadlines import POLL_S, MissedDeadline
 from harness.nodes import processes
-from harness.nodes.ports import free_ports
 from harness.programs import reference
+from quorate.testing.members import Member, NotReadyError
+from quorate.testing.ports import HOST, free_ports
 
 READY_WITHIN_S: Final = 60.0
-POLL_S: Final = 0.02
+QUIET: Final = ("--log-level", "warn")
 ROOT: Final = Path(__file__).resolve().parents[2]
 BYTECODE: Final = ROOT / "build" / "bytecode"
-HOST: Final = "127.0.0.1"
-LOG_TAIL_BYTES: Final = 8_000
 
 
 class NotInstalledError(Exception):
     """The requested server is not on this machine. The text says how to install it."""
-
-
-class NotReadyError(Exception):
-    """A server ended or did not answer in time. The text ends with the tail of its log."""
 
 
 class NotReadyInTimeError(NotReadyError, MissedDeadline):
@@ -129,59 +124,24 @@ def _revision(directory: Path) -> str:
     return described.stdout.strip() or "unknown"
 
 
-@dataclass(slots=True)
-class Node:
-    """One member: its program, ports, data, log, and its processes while it runs."""
+class Node(Member):
+    """One member on free ports, with its data and its log in `directory`."""
 
-    product: Product
-    name: str
-    directory: Path
-    client_port: int
-    peer_port: int
-    flags: tuple[str, ...]
-    mark: str = field(default_factory=processes.new_mark)
-    process: subprocess.Popen[bytes] | None = None
-    context: ssl.SSLContext | None = None  # for its clients, if the port has TLS
-    niceness: int = 0  # nice value of its processes
-
-    @property
-    def endpoint(self) -> str:
-        """host:port for clients."""
-        return f"{HOST}:{self.client_port}"
-
-    @property
-    def peer_url(self) -> str:
-        """The URL for other members."""
-        return f"http://{HOST}:{self.peer_port}"
-
-    @property
-    def log_path(self) -> Path:
-        """Standard output and error of all starts."""
-        return self.directory / f"{self.name}.log"
-
-    @property
-    def data_dir(self) -> Path:
-        """The member's data directory."""
-        return self.directory / f"{self.name}.etcd"
+    def __init__(self, product: Product, name: str, directory: Path) -> None:
+        super().__init__(name, directory / f"{name}.etcd", directory / f"{name}.log", *free_ports(2))
+        self.product = product
+        self.directory = directory
+        self.flags: tuple[str, ...] = ()
+        self.context: ssl.SSLContext | None = None  # for its clients, if the port has TLS
+        self.niceness = 0  # nice value of its processes
 
     def start(self) -> None:
         """Start the program. `wait_ready` waits until it serves."""
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-        environment |= self.product.environment
         # An installed package has its bytecode. Compiling at each start would cost seconds, and megabytes of memory.
+        environment = {**os.environ, **self.product.environment, "PYTHONPYCACHEPREFIX": str(BYTECODE)}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
-        environment["PYTHONPYCACHEPREFIX"] = str(BYTECODE)
-        environment[processes.MARK] = self.mark
-        with self.log_path.open("ab") as log:
-            self.process = subprocess.Popen(
-                [*(("nice", "-n", str(self.niceness)) if self.niceness else ()), *self.product.command, *self.flags],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                cwd=self.directory,
-                env=environment,
-                start_new_session=True,
-            )
+        nice = ("nice", "-n", str(self.niceness)) if self.niceness else ()
+        self.launch([*nice, *self.product.command, *self.flags], environment)
 
     def wait_ready(self, within_s: float = READY_WITHIN_S) -> None:
         """Return after the first successful put (of the key `ready`)."""
@@ -231,23 +191,6 @@ class Node:
         """Memory and CPU of all processes of this member."""
         return processes.usage(self.mark)
 
-    def stop(self) -> None:
-        """Stop it as a service manager would, then kill the processes that are left."""
-        processes.end(self.process, self.mark)
-        self.process = None
-
-    def kill(self) -> None:
-        """Kill all processes of this member at once."""
-        processes.kill(self.process, self.mark)
-        processes.end(self.process, self.mark)
-        self.process = None
-
-    def log_tail(self) -> str:
-        """The end of the log."""
-        with suppress(OSError):
-            return self.log_path.read_bytes()[-LOG_TAIL_BYTES:].decode(errors="replace")
-        return ""
-
 
 @dataclass(slots=True)
 class Cluster:
@@ -266,9 +209,7 @@ class Cluster:
     def __exit__(self, *_: object) -> None:
         for node in self.nodes:  # a clean stop of three etcd takes 7 s, spent on handovers to stopping members
             node.kill()
-            run_dir = node.data_dir / "run"  # Quorate's sockets are here if the path is short enough
-            if run_dir.is_symlink():
-                shutil.rmtree(run_dir.resolve(), ignore_errors=True)
+            node.remove_sockets()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     @property
@@ -320,52 +261,26 @@ class Cluster:
 def cluster(product: Product, size: int, parent: Path | None = None, flags: Iterable[str] = ()) -> Cluster:
     """A new cluster, not started, with its data in a fresh directory under `parent`."""
     directory = Path(tempfile.mkdtemp(prefix=f"{product.name}-", dir=parent))
-    ports = free_ports(2 * size)
     names = [f"infra{number + 1}" for number in range(size)] if size > 1 else ["default"]
-    peers = {name: f"http://{HOST}:{port}" for name, port in zip(names, ports[size:], strict=True)}
-    initial_cluster = ",".join(f"{name}={url}" for name, url in peers.items())
-    chosen = tuple(flags)
-    nodes = [
-        _node(product, name, directory, ports[number], ports[size + number], initial_cluster, chosen)
-        for number, name in enumerate(names)
-    ]
-    return Cluster(nodes, directory, chosen)
-
-
-def _node(
-    product: Product,
-    name: str,
-    directory: Path,
-    client_port: int,
-    peer_port: int,
-    initial_cluster: str,
-    flags: tuple[str, ...],
-) -> Node:
-    client, peer = f"http://{HOST}:{client_port}", f"http://{HOST}:{peer_port}"
-    arguments = (
-        *("--name", name),
-        *("--data-dir", str(directory / f"{name}.etcd")),
-        *("--listen-client-urls", client),
-        *("--advertise-client-urls", client),
-        *("--listen-peer-urls", peer),
-        *("--initial-advertise-peer-urls", peer),
-        *("--initial-cluster", initial_cluster),
-        *("--log-level", "warn"),
-        *flags,
-    )
-    return Node(product, name, directory, client_port, peer_port, arguments)
+    made = Cluster([Node(product, name, directory) for name in names], directory, tuple(flags))
+    for node in made.nodes:
+        node.flags = (*node.own_flags(made.nodes), *QUIET, *made.flags)
+    return made
 
 
 def newcomer(cluster: Cluster, name: str) -> Node:
     """A node that will join a cluster, not started. The caller adds its peer URL to the cluster, and the node to
     `cluster.nodes` if it should be stopped with the others.
     """
-    client_port, peer_port = free_ports(2)
-    peers = {node.name: node.peer_url for node in cluster.nodes} | {name: f"http://{HOST}:{peer_port}"}
-    initial_cluster = ",".join(f"{known}={url}" for known, url in peers.items())
-    flags = (*cluster.flags, "--initial-cluster-state", "existing")
-    product = cluster.nodes[0].product
-    return _node(product, name, cluster.directory, client_port, peer_port, initial_cluster, flags)
+    node = Node(cluster.nodes[0].product, name, cluster.directory)
+    node.flags = (
+        *node.own_flags([*cluster.nodes, node]),
+        *QUIET,
+        *cluster.flags,
+        "--initial-cluster-state",
+        "existing",
+    )
+    return node
 
 
 @contextmanager
@@ -374,15 +289,6 @@ def running(product: Product, size: int, parent: Path | None = None, flags: Sequ
     with cluster(product, size, parent, flags) as started:
         started.start()
         yield started
-
-
-def wait_until(condition: Callable[[], bool], within_s: float, what: str) -> None:
-    """Poll a condition until it holds. Raises `NotReadyInTimeError` with `what` if the time runs out."""
-    deadline = time.monotonic() + within_s
-    while not condition():
-        if time.monotonic() > deadline:
-            raise NotReadyInTimeError(what)
-        time.sleep(POLL_S)
 
 
 def machine() -> str:

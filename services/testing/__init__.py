@@ -8,6 +8,7 @@
 If pytest is installed, it finds the fixtures `quorate_node`, `quorate_client` and `quorate_cluster` by itself.
 """
 
-from quorate.testing.nodes import Cluster, Node, NotReadyError
+from quorate.testing.members import NotReadyError
+from quorate.testing.nodes import Cluster, Node
 
 __all__ = ["Cluster", "Node", "NotReadyError"]

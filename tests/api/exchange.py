@@ -61,13 +61,3 @@ class Exchange:
 
 async def within(what: Awaitable[T]) -> T:
     return await asyncio.wait_for(what, TIMEOUT_S)
-
-
-async def until(condition: Any) -> None:
-    """Return when `condition()` holds. Fail after the time limit."""
-
-    async def poll() -> None:
-        while not condition():  # noqa: ASYNC110 - any condition, seen once per turn of the loop
-            await asyncio.sleep(0)
-
-    await within(poll())

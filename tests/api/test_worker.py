@@ -10,6 +10,7 @@ import grpc
 import grpc.aio
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.http2_peer import RawClient
 from harness.fakes.ring import LEADER
 from quorate.api.calls import ring
@@ -21,7 +22,7 @@ from quorate.api.port.listener import open_sockets
 from quorate.proto import health_pb2, rpc_pb2
 from quorate.wire import errors
 from quorate.wire.messages import Kind, Op
-from tests.api.worker import Worker, failure, get, put, run, unary, until, worker
+from tests.api.worker import Worker, failure, get, put, run, unary, worker
 
 KV = "/etcdserverpb.KV"
 

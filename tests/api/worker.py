@@ -14,6 +14,7 @@ import grpc.aio
 import uvloop
 from google.protobuf.message import Message
 
+from harness.deadlines import until
 from harness.fakes.ring import FakeRing
 from quorate.api import assembly
 from quorate.api.calls.dispatch import CallLimits, Calls
@@ -113,15 +114,6 @@ async def worker(
             await listener.close(0.0)
             ring.close()
             fake.close()
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait for a condition, with a time limit."""
-    loop = asyncio.get_running_loop()
-    ends_at = loop.time() + TIMEOUT_S
-    while not condition():
-        assert loop.time() < ends_at, "the condition did not come true in time"
-        await asyncio.sleep(0.001)
 
 
 def run(scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:

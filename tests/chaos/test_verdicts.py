@@ -13,7 +13,7 @@ from harness.chaos.cluster import Battlefield
 from harness.chaos.links import Network
 from harness.chaos.verdicts import Late, Verdict, verdict
 from harness.deadlines import MissedDeadline
-from harness.nodes.servers import NotReadyError
+from quorate.testing import NotReadyError
 
 LATE = Late("the cluster did not converge")
 LOST = "an acknowledged write is not in the log"

@@ -7,6 +7,7 @@ import pytest
 
 from harness.chaos.cluster import Battlefield
 from harness.chaos.faults.processes import kill_supervisor
+from harness.chaos.links import Network
 from harness.chaos.starts import PASSING, Starts
 
 
@@ -40,7 +41,7 @@ class Member:
 
 @pytest.fixture
 def field(tmp_path):
-    return Battlefield(0, tmp_path, [Member()], None, {}, {}, None)
+    return Battlefield(0, tmp_path, [Member()], Network(0), {}, {}, None)
 
 
 def test_an_unexplained_end_is_a_finding_and_no_fault_can_disturb_the_restart(field):
@@ -53,7 +54,7 @@ def test_an_unexplained_end_is_a_finding_and_no_fault_can_disturb_the_restart(fi
 
 @pytest.mark.parametrize("is_over", [False, True])
 def test_a_node_that_a_fault_kills_during_a_look_is_left_to_the_fault(field, monkeypatch, is_over):
-    async def power_failure_meanwhile(field, node):
+    async def power_failure_meanwhile(situation):
         await node.busy.acquire()
         node.kill()
         if is_over:

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from harness.nodes.ports import free_port
+from quorate.testing.ports import free_port
 
 
 class Relay:

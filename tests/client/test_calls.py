@@ -4,12 +4,12 @@ import pytest
 
 from harness.nodes import servers
 from harness.nodes.cluster import paused, product_cluster
-from harness.nodes.ports import free_port
 from harness.nodes.servers import Cluster
 from quorate.client import Client, CompactedError, EtcdError, OutcomeUnknownError, Txn, errors, methods, txn
 from quorate.client.errors import NoEndpointsError
 from quorate.client.transport import attempts
 from quorate.proto import rpc_pb2 as rpc
+from quorate.testing.ports import free_port
 
 
 def test_a_put_value_can_be_read(client: Client) -> None:

@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from harness.nodes.servers import Cluster
 from quorate.client import AsyncClient, Client, EtcdError, LateError, LeaseExpiredError, NotLeaderError, Txn, txn
 from quorate.client.waiters import Hold, Queue

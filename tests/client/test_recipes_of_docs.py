@@ -21,9 +21,9 @@ from typing import Any
 
 import pytest
 
-from harness.nodes.cluster import wait_until
-from harness.nodes.ports import free_port
+from harness.deadlines import wait_until
 from quorate.client import Change, Client, EtcdError, OutcomeUnknownError
+from quorate.testing.ports import free_port
 from tests.client.trouble import Troubled, trouble
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "recipes.md"

@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 
 from harness import deadlines
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import kill_service, paused, product_cluster, quorate_cluster, restart_service, wait_until
+from harness.nodes.cluster import kill_service, paused, product_cluster, quorate_cluster, restart_service
 from harness.nodes.servers import Cluster
 from quorate.client import Client, ConnectError, EtcdError, LateError, LeaseExpiredError, OutcomeUnknownError
 from quorate.client.blocking.handles import Lease

@@ -13,8 +13,9 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from harness.callers.rpc import Caller, method_of, refusal
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.api.http.gateway.routes import PATHS
 from quorate.proto import auth_pb2, rpc_pb2

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import grpc
 
 from harness.callers.rpc import Caller, calling
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 

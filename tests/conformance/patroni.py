@@ -24,8 +24,9 @@ from urllib.request import urlopen
 
 import yaml
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.ports import free_ports
+from quorate.testing.ports import free_ports
 
 USER: Final = "postgres"
 SCOPE: Final = "conformance"
@@ -93,7 +94,7 @@ class Member:
             return
         with suppress(ProcessLookupError):
             os.kill(postmaster, signal.SIGKILL)
-        servers.wait_until(lambda: _is_gone(postmaster), STOPPED_WITHIN_S, f"postmaster of {self.name} ends")
+        wait_until(lambda: _is_gone(postmaster), f"postmaster of {self.name} ends", STOPPED_WITHIN_S)
 
     def _postmaster(self) -> int | None:
         with suppress(OSError, ValueError, IndexError):

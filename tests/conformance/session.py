@@ -39,8 +39,8 @@ from typing import Final
 
 from bench.generator import messages
 from harness import deadlines
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import wait_until
 from quorate.proto import rpc_pb2
 from tests.conformance import normalise
 

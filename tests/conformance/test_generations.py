@@ -13,8 +13,9 @@ from typing import Final
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from harness.programs import reference
 from harness.programs.etcd import generation

@@ -10,8 +10,9 @@ from typing import Any, Final
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.proxies import proxy
 from harness.programs import go
 from quorate.client import Client

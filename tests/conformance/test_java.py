@@ -10,8 +10,9 @@ import httpx
 import pytest
 
 from harness.callers.rpc import calling
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2

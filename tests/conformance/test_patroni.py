@@ -11,8 +11,9 @@ from typing import Any, Final
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.secure import secured_cluster
 from quorate.client import Client, methods
 from quorate.proto import auth_pb2

@@ -8,8 +8,8 @@ from typing import Final
 import etcd3gw
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import wait_until
 from harness.programs.etcd import etcdctls
 
 PREFIX: Final = "/docker/node/"

@@ -12,8 +12,9 @@ from urllib.request import urlopen
 import pytest
 
 from harness.callers.v2 import Asker
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.programs import etcd
 from harness.programs.etcd import etcdctls
 from tests.conformance import v2_scenarios as scenarios

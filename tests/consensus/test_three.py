@@ -17,11 +17,12 @@ from typing import Any
 import pytest
 import uvloop
 
-from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown, read_image, until
-from harness.nodes.ports import free_port, free_ports
+from harness.deadlines import until
+from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown, read_image
 from quorate.node.places import CONFIG_VARIABLE
 from quorate.node.settings.config import Config, render
 from quorate.proto import rpc_pb2 as rpc
+from quorate.testing.ports import free_port, free_ports
 from quorate.wire import errors
 from quorate.wire.messages import ClusterOp, Op, pack_command
 

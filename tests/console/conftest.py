@@ -16,7 +16,7 @@ from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_play
 
 from bench.cases.basic import preload
 from harness.nodes.cluster import quorate_cluster
-from harness.nodes.ports import free_ports
+from quorate.testing.ports import free_ports
 
 WITHIN_MS = 30_000  # generous, because other processes run on the machine
 KEYS = 1_000_000  # in the guarded cluster

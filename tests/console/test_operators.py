@@ -9,9 +9,10 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from harness.nodes.cluster import quorate_cluster, wait_until
-from harness.nodes.ports import free_port
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Cluster
+from quorate.testing.ports import free_port
 from tests.cluster.clients.test_reverse_proxies import NGINX
 from tests.console.conftest import TOKENS, Visitor, call, put
 

@@ -11,11 +11,12 @@ from urllib.request import Request, urlopen
 import pytest
 from playwright.sync_api import Browser, expect
 
-from harness.nodes.cluster import quorate_cluster, wait_until
-from harness.nodes.ports import free_port
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Node
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
+from quorate.testing.ports import free_port
 from tests.console.conftest import Visitor, call
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from playwright.sync_api import Page, expect
 
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from quorate.wire.versions import release
 from tests.console.conftest import Visitor, call, put
 

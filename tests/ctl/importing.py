@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import wait_until
 from harness.programs.etcd import generations
 from quorate.client import Client, methods
 from quorate.client.txn import Txn, put

@@ -14,13 +14,13 @@ from click.testing import CliRunner
 
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
-from harness.nodes.ports import free_port
 from harness.nodes.servers import Cluster
 from harness.programs.etcd import generation
 from quorate.client import AsyncClient, Client
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.admin import check
 from quorate.ctl.keys.mirror import Mirror
+from quorate.testing.ports import free_port
 
 WAIT_S = 20.0
 

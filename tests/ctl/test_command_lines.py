@@ -11,12 +11,12 @@ import click
 import pytest
 
 from harness.deadlines import wait_until
-from harness.nodes.ports import free_port
 from harness.programs import etcd
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.flags import GLOBAL
 from quorate.proxy import commands as proxies
 from quorate.testing import Node
+from quorate.testing.ports import free_port
 from quorate.wire.versions import ETCD_VERSION
 
 BIN = Path(sys.executable).parent

@@ -4,7 +4,7 @@ import socket
 import subprocess
 import sys
 
-from harness.nodes import ports
+from quorate.testing import ports
 
 CLAIM = "import sys; from harness import ports; sys.exit(ports._claim(int(sys.argv[1])))"
 

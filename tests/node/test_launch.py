@@ -25,7 +25,7 @@ from typing import Any
 import pytest
 
 from harness import deadlines
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from quorate.node.launcher import preparation, run_directory
 from quorate.node.launcher.etcd_data import BBOLT_MARK
 from quorate.node.process.lifecycle import OperatorError

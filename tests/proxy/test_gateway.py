@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.fakes.dns import name_server
 from harness.nodes import servers
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.proxies import command, proxy
 from harness.tls.authority import Authority
 from quorate.client import Client

@@ -15,9 +15,9 @@ import pytest
 from click.testing import CliRunner
 
 from harness.callers.rpc import Caller, calling, refusal
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
-from harness.nodes.ports import free_port
+from harness.nodes.cluster import product_cluster, quorate_cluster
 from harness.nodes.proxies import Proxy, command, proxy
 from harness.nodes.secure import secured_cluster
 from harness.nodes.servers import Cluster
@@ -28,6 +28,7 @@ from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2, v3lock_pb2
 from quorate.proxy.commands import cli
+from quorate.testing.ports import free_port
 
 NAMESPACE = "team/"
 

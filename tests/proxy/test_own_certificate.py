@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from harness.nodes.ports import free_port
 from harness.nodes.proxies import command
 from harness.tls.authority import Authority
 from quorate.client.endpoints import ChannelOptions, parse_all
@@ -17,6 +16,7 @@ from quorate.client.tls import TlsFiles
 from quorate.ctl import quorateutl
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proxy.dialling import Channels, check_nameless
+from quorate.testing.ports import free_port
 
 NAMELESS = Subject("", names=(("O", "proxy"),))
 LAYOUTS = {

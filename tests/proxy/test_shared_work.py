@@ -15,8 +15,9 @@ import grpc
 import pytest
 
 from harness.callers.rpc import Caller, calling
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.nodes.proxies import Proxy, proxy
 from harness.nodes.servers import Cluster
 from quorate.client import Client

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from quorate.client import Client, OutcomeUnknownError
 from quorate.testing import Cluster, Node, NotReadyError
+from quorate.testing.members import marked
 
 pytest_plugins = ("pytester",)
 
@@ -23,7 +24,7 @@ def test_a_node_keeps_its_data_until_it_is_removed() -> None:
             client.get("a", timeout_s=0.3)
         assert client.value("a") == b"1"
     assert not node.directory.exists()
-    assert not node._pids()
+    assert not marked(node.mark)
 
 
 def test_a_node_that_cannot_start_gives_the_reason() -> None:

@@ -63,7 +63,7 @@ class Tenant:
 
     async def _renew(self, lease: int) -> Renewal | None:
         """Renew the lease; None if it has ended."""
-        await self._caller.person.come_in(self._caller, ANSWER_S_MAX)
+        await self._caller.person.come_in(self._caller.login, ANSWER_S_MAX)
         token, invoked = self._caller.person.token, time.monotonic_ns()
         call = self._caller.stream("Lease/LeaseKeepAlive", [rpc_pb2.LeaseKeepAliveRequest(ID=lease)], ANSWER_S_MAX)
         try:

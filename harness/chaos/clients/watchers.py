@@ -58,7 +58,7 @@ class Watcher:
         told: list[Told] = []
         start, compacted, ended = 0, 0, asyncio.Event()
         try:
-            await self._caller.person.come_in(self._caller, LOGIN_S_MAX)
+            await self._caller.person.come_in(self._caller.login, LOGIN_S_MAX)
         except grpc.RpcError as error:
             await self._crowd.failed(refusal(error))
             return 0

@@ -13,8 +13,8 @@ from functools import partial
 
 from harness.chaos.cluster import Battlefield, Member, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, several, victim
-from harness.nodes import processes
 from harness.nodes.cluster import SERVICES, Service, service_pids
+from quorate.testing import members
 
 KILLS_MAX = 3  # of one service in a row: it may still be starting
 RESTARTED_WITHIN_S = 40.0  # a node restarts a paused service after about 16 s; faults this long occur alone
@@ -49,7 +49,7 @@ async def pause_service(service: Service, field: Battlefield, dice: random.Rando
     pids = service_pids(node, service)
     node.paused_pids.update(pids)
     await _pause(field, node, pids, service, seconds)
-    if seconds >= RESTARTED_WITHIN_S and set(pids) & set(processes.marked(node.mark)):
+    if seconds >= RESTARTED_WITHIN_S and set(pids) & set(members.marked(node.mark)):
         field.late(f"{service} of {node.name} stood still for {seconds:.0f} s and was not restarted")
 
 
@@ -60,7 +60,7 @@ async def _pause(field: Battlefield, node: Member, pids: list[int], what: str, s
         try:
             await asyncio.sleep(seconds)
         finally:
-            alive = set(processes.marked(node.mark))
+            alive = set(members.marked(node.mark))
             _signal([pid for pid in pids if pid in alive], signal.SIGCONT)
             field.note(f"continue {what} of {node.name}")
 
@@ -83,7 +83,7 @@ async def stutter(field: Battlefield, dice: random.Random, seconds: float) -> No
             try:
                 await asyncio.sleep(dice.uniform(0.05, 0.4))
             finally:
-                alive = set(processes.marked(node.mark))
+                alive = set(members.marked(node.mark))
                 _signal([pid for pid in pids if pid in alive], signal.SIGCONT)
             await asyncio.sleep(dice.uniform(0.01, 0.2))
 
@@ -91,7 +91,7 @@ async def stutter(field: Battlefield, dice: random.Random, seconds: float) -> No
 @fault("pause node")
 async def pause_node(field: Battlefield, dice: random.Random, seconds: float) -> None:
     node = await victim(field, dice)
-    await _pause(field, node, processes.marked(node.mark), "all", seconds)
+    await _pause(field, node, members.marked(node.mark), "all", seconds)
 
 
 @fault("pause all nodes")
@@ -99,7 +99,7 @@ async def pause_all(field: Battlefield, dice: random.Random, seconds: float) -> 
     async with asyncio.TaskGroup() as group:
         for node in field.nodes:
             await asyncio.sleep(dice.random() * 0.1)
-            group.create_task(_pause(field, node, processes.marked(node.mark), "all", min(seconds, 3.0)))
+            group.create_task(_pause(field, node, members.marked(node.mark), "all", min(seconds, 3.0)))
 
 
 @fault("kill supervisor")

@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from harness.callers.rpc import Caller
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids, wait_until
+from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 

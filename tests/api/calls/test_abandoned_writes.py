@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.ring import LEADER, FakeRing
 from quorate.api import assembly
 from quorate.api.calls.protocols import NO_METADATA
@@ -19,7 +20,7 @@ from quorate.wire import messages
 from quorate.wire.errors import Code
 from quorate.wire.messages import Op, Part
 from quorate.wire.sockets import Address, Endpoint
-from tests.api.worker import run, until, worker
+from tests.api.worker import run, worker
 
 PUT = rpc.PutRequest(key=b"k", value=b"v")
 PLACE = election.LeaderKey(name=b"e", key=b"e/1", rev=2, lease=1)

@@ -1,7 +1,8 @@
 """Linearizable reads bypass consensus while storage permits it, and return to consensus afterwards."""
 
+from harness.deadlines import until
 from quorate.wire.messages import Kind, Op
-from tests.api.worker import get, put, run, until, worker
+from tests.api.worker import get, put, run, worker
 
 
 def test_reads_go_directly_to_storage_only_with_its_permission() -> None:

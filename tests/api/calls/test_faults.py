@@ -8,6 +8,7 @@ import grpc.aio
 import pytest
 from google.protobuf.message import Message
 
+from harness.deadlines import until
 from quorate.api.calls import faults
 from quorate.api.calls.dispatch import StreamRoute
 from quorate.api.concurrency.recipes import Keys, Place
@@ -17,7 +18,7 @@ from quorate.api.v3rpc.snapshot import Download
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
 from quorate.wire.messages import Kind, Op, Part
-from tests.api.worker import TIMEOUT_S, Worker, failure, get, put, run, unary, until, worker
+from tests.api.worker import TIMEOUT_S, Worker, failure, get, put, run, unary, worker
 
 FAULT = (errors.INTERNAL_FAULT.code, errors.INTERNAL_FAULT.text)
 DETAIL = "nobody thought of this"

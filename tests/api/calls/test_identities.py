@@ -6,13 +6,14 @@ from functools import partial
 
 import pytest
 
+from harness.deadlines import until
 from quorate.api.calls.dispatch import Context
 from quorate.api.calls.identities import Callers
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import UNJUDGED, Caller
 from quorate.wire.messages import Kind, Op
-from tests.api.worker import Worker, failure, get, put, run, until, worker
+from tests.api.worker import Worker, failure, get, put, run, worker
 
 GOOD = (("token", "abc.7"),)
 BEARER = (("authorization", "Bearer abc.7"),)

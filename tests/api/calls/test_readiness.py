@@ -6,12 +6,13 @@ from dataclasses import replace
 import pytest
 from hpack import Encoder
 
+from harness.deadlines import until
 from harness.fakes.ring import LEADER
 from quorate.api.calls import readiness
 from quorate.api.http2 import frames
 from quorate.node.process import board
 from quorate.wire import errors
-from tests.api.worker import run, until, worker
+from tests.api.worker import run, worker
 
 
 @pytest.fixture(autouse=True)

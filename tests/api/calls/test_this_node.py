@@ -5,11 +5,12 @@ from dataclasses import replace
 
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.ring import LEADER
 from quorate.api.calls.protocols import Failed
 from quorate.api.calls.this_node import Fellows, ThisNode
 from quorate.wire import errors
-from tests.api.worker import Worker, run, until, worker
+from tests.api.worker import Worker, run, worker
 
 
 def node(door: Worker) -> ThisNode:

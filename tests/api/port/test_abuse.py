@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import grpc.aio
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.calls import FakeCalls
 from harness.faults import floods
 from quorate.api.calls import identities as callers
@@ -21,7 +22,7 @@ from quorate.proto import rpc_pb2
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.api.exchange import Exchange, post
-from tests.api.worker import Worker, failure, get, put, run, unary, until, worker
+from tests.api.worker import Worker, failure, get, put, run, unary, worker
 from tests.watch.world import World
 
 POST_PUT = floods.call_head(b"/etcdserverpb.KV/Put")

@@ -15,6 +15,7 @@ import grpc.aio
 import httpx
 import pytest
 
+from harness.deadlines import until
 from harness.tls.authority import DAY, Authority
 from quorate.api.calls.dispatch import Context, Route
 from quorate.api.calls.protocols import Done
@@ -25,7 +26,7 @@ from quorate.api.port.tls import TlsPort
 from quorate.node.settings.config import Config
 from quorate.node.tls import policy
 from quorate.node.tls.certificates import Purpose, Subject
-from tests.api.worker import Worker, get, put, run, unary, until, worker
+from tests.api.worker import Worker, get, put, run, unary, worker
 
 REFUSED = "rejected connection on client endpoint"
 

@@ -7,10 +7,11 @@ from hashlib import sha256
 import grpc.aio
 import pytest
 
+from harness.deadlines import until
 from quorate.proto.rpc_pb2 import SnapshotRequest, SnapshotResponse
 from quorate.wire import errors
 from quorate.wire.backups import SIZE
-from tests.api.worker import TIMEOUT_S, Worker, failure, run, until, worker
+from tests.api.worker import TIMEOUT_S, Worker, failure, run, worker
 
 METHOD = "/etcdserverpb.Maintenance/Snapshot"
 CONTENT = bytes(range(256)) * 1024 + b"\1" * 512

@@ -10,9 +10,9 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from harness.deadlines import wait_until
-from harness.nodes.ports import free_port
 from quorate.client import AsyncClient, ConnectError, LateError, OutcomeUnknownError
 from quorate.testing import Cluster
+from quorate.testing.ports import free_port
 
 WATCHERS = 150  # nginx allows 128 streams on a connection, HAProxy 100
 NGINX = """

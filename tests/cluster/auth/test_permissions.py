@@ -10,7 +10,8 @@ from typing import Final
 import pytest
 from google.protobuf.message import Message
 
-from harness.nodes.cluster import SERVICES, Service, restart_service, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import SERVICES, Service, restart_service
 from harness.nodes.servers import Node
 from quorate.proto import auth_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors

@@ -19,11 +19,13 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from harness.callers.rpc import refusal
+from harness.deadlines import wait_until
 from harness.nodes import processes, servers
-from harness.nodes.cluster import SERVICES, restart_service, wait_until
+from harness.nodes.cluster import SERVICES, restart_service
 from harness.nodes.servers import Node
 from harness.suite.skips import PRIVILEGES
 from quorate.proto import rpc_pb2
+from quorate.testing.members import marked
 from tests.cluster.guarded import NOBODY, Guarded, Refused, Way, guarded_cluster
 
 PASSWORDS: Final = ("correct-horse-battery-staple", "a-second-horse-that-came-later", "nobody-has-this-password")
@@ -124,7 +126,7 @@ class Busy:
         for page in ("/metrics", "/debug/vars", "/openapi.json", "/health", "/version", "/nothing"):
             headers = {"Authorization": next(iter(self.tokens))}
             found[page] = self.http("GET", page, None, headers)[1].encode()
-        for pid in processes.marked(self.node.mark):
+        for pid in marked(self.node.mark):
             found[f"command line of {pid}"] = processes.command_line(pid).encode()
             found[f"environment of {pid}"] = Path(f"/proc/{pid}/environ").read_bytes()
         return found

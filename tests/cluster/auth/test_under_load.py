@@ -17,8 +17,9 @@ from etcd3gw import Etcd3Client
 from google.protobuf.message import Message
 
 from harness.callers.rpc import calling
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import quorate_cluster, restart_service, wait_until
+from harness.nodes.cluster import quorate_cluster, restart_service
 from harness.nodes.servers import Node
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors

@@ -18,7 +18,8 @@ from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
 
 from harness.callers.rpc import refusal
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.proxies import proxy
 from harness.nodes.servers import Node
 from harness.tls.authority import Authority

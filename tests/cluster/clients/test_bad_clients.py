@@ -19,8 +19,9 @@ import pytest
 
 from harness import seeds
 from harness.callers.rpc import Caller, calling, refusal
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids, wait_until
+from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors

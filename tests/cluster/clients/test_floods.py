@@ -21,9 +21,10 @@ import grpc
 import pytest
 
 from harness.callers.rpc import Caller, calling, refusal
+from harness.deadlines import wait_until
 from harness.faults import floods
 from harness.nodes import servers
-from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids, wait_until
+from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
 from harness.nodes.servers import Node
 from quorate.api.http2 import frames
 from quorate.proto import rpc_pb2

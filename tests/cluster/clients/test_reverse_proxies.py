@@ -16,12 +16,13 @@ import httpx
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes.cluster import quorate_cluster, wait_until
-from harness.nodes.ports import free_port
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Node
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
+from quorate.testing.ports import free_port
 
 CADDY = """
 {{

@@ -13,8 +13,9 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import kill_service, product_cluster, restart_service, wait_until
+from harness.nodes.cluster import kill_service, product_cluster, restart_service
 from harness.nodes.servers import Cluster, Node
 from tests.cluster.failures.test_catching_up import SMALL_SEGMENTS, forget, images_received
 

@@ -3,7 +3,8 @@
 import json
 import urllib.request
 
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Node
 
 WORKERS = 3

@@ -7,8 +7,9 @@ import subprocess
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import page, wait_until
+from harness.nodes.cluster import page
 from harness.programs import reference
 
 

@@ -8,8 +8,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from tests.cluster.disks.test_single_node import SMALL_SEGMENTS, small_disk
 from tests.cluster.failures.test_catching_up import same_everywhere

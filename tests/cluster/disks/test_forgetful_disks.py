@@ -11,7 +11,8 @@ import grpc
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes.cluster import page, quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import page, quorate_cluster
 from harness.nodes.servers import Node
 from quorate.consensus.recovery.lost_log import AILMENT
 from quorate.proto import rpc_pb2

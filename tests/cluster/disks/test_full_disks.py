@@ -10,8 +10,9 @@ import grpc
 import pytest
 
 from harness.callers.rpc import calling
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 from tests.cluster.disks.test_single_node import SMALL_SEGMENTS, fill, small_disk

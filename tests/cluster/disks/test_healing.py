@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from harness.callers.rpc import calling
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, wait_until
+from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.consensus.recovery.replacement import Claim, NotGranted, asking
 from quorate.proto import rpc_pb2

@@ -11,8 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import processes
-from harness.nodes.cluster import page, quorate_cluster, restart_service, wait_until
+from harness.nodes.cluster import page, quorate_cluster, restart_service
+from quorate.testing import members
 
 OTHER_USER = 2379
 
@@ -110,12 +112,12 @@ def test_sigterm_ends_process_1_at_any_moment(node, moment) -> None:
             return node.data_dir.exists()
         if moment == "exec":
             return (node.data_dir / "run" / "config.json").exists()
-        return any(moment in processes.command_line(pid) for pid in processes.marked(node.mark))
+        return any(moment in processes.command_line(pid) for pid in members.marked(node.mark))
 
     wait_until(has_come, moment)
     first = int(Path(f"/proc/{node.process.pid}/task/{node.process.pid}/children").read_text())
     os.kill(first, signal.SIGTERM)
-    wait_until(lambda: node.process.poll() is not None and not processes.marked(node.mark), "the end of all processes")
+    wait_until(lambda: node.process.poll() is not None and not members.marked(node.mark), "the end of all processes")
 
 
 def test_under_the_name_etcd_the_first_process_has_that_name_and_supervisorctl_finds_it(node) -> None:

@@ -12,11 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.nodes import processes, releases, servers
-from harness.nodes.cluster import paused, product_cluster, service_pids, wait_until
+from harness.deadlines import wait_until
+from harness.nodes import releases, servers
+from harness.nodes.cluster import paused, product_cluster, service_pids
 from harness.nodes.servers import Node
 from quorate.node.launcher import ownership
 from quorate.node.settings.config import Config
+from quorate.testing import members
 
 WITHIN_S = 60
 
@@ -93,7 +95,7 @@ def test_a_command_waits_for_a_node_whose_run_directory_it_cannot_see(tmp_path: 
         copy.mkdir()
         shutil.copy(link, copy, follow_symlinks=False)
         ownership.take(Config(data_dir=str(copy)), create=True).close()  # a copy belongs to no node
-        processes.kill(node.process, node.mark)
+        members.end(node.process, node.mark, kill_after_s=0)
         with closing(sqlite3.connect(node.data_dir / "member/snap/db")) as reader:  # neither does a reader own it
             reader.execute("SELECT count(*) FROM sqlite_master")
             node.start()

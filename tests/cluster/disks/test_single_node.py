@@ -18,8 +18,9 @@ import pytest
 from google.protobuf.message import Message
 
 from harness.callers.rpc import calling, refusal
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
+from harness.nodes.cluster import product_cluster, quorate_cluster
 from harness.nodes.servers import Cluster, Node
 from harness.suite.skips import PRIVILEGES
 from quorate.proto import rpc_pb2

@@ -12,7 +12,8 @@ import grpc
 import h2.connection
 
 from harness.callers.rpc import calling
-from harness.nodes.cluster import paused, quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import paused, quorate_cluster
 from harness.nodes.servers import HOST, Node
 from quorate.proto import rpc_pb2 as rpc
 from tests.cluster.writing import get, put

@@ -12,8 +12,9 @@ import pytest
 
 from bench.generator import engine, messages
 from harness.callers.rpc import calling
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import paused, product_cluster, restart_service, wait_until
+from harness.nodes.cluster import paused, product_cluster, restart_service
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 from tests.cluster.watching import Watching, history, within

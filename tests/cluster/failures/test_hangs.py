@@ -9,7 +9,8 @@ import grpc
 import pytest
 
 from harness.callers.rpc import calling, refusal
-from harness.nodes.cluster import SERVICES, Service, page, quorate_cluster, service_pid, wait_restarted, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import SERVICES, Service, page, quorate_cluster, service_pid, wait_restarted
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 

@@ -11,7 +11,8 @@ from contextlib import contextmanager
 
 import grpc
 
-from harness.nodes.cluster import SERVICES, quorate_cluster, restart_service, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import SERVICES, quorate_cluster, restart_service
 from tests.cluster.api_server import ApiServer, Objects
 
 NUMBERS = [b"/registry/pods/default/number-%02d" % number for number in range(10)]

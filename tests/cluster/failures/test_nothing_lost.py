@@ -17,7 +17,8 @@ from harness.chaos.disks import Disk, why_no_disks
 from harness.checking.checker import check
 from harness.checking.history import Change
 from harness.checking.traffic import Traffic, committed_log, traffic
-from harness.nodes.cluster import SERVICES, Service, kill_service, paused, quorate_cluster, wait_restarted, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import SERVICES, Service, kill_service, paused, quorate_cluster, wait_restarted
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 

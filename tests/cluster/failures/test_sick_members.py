@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.nodes.cluster import SERVICES, Service, paused, quorate_cluster, service_pid, service_pids, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import SERVICES, Service, paused, quorate_cluster, service_pid, service_pids
 from harness.nodes.servers import Cluster, Node
 from tests.cluster.writing import Writer, put
 

@@ -15,7 +15,8 @@ import pytest
 from google.protobuf.message import Message
 
 from harness.callers.rpc import Caller, calling, refusal
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError

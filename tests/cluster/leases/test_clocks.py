@@ -10,8 +10,9 @@ import grpc
 import pytest
 
 from harness.callers.rpc import calling
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import paused, product_cluster, quorate_cluster, wait_until
+from harness.nodes.cluster import paused, product_cluster, quorate_cluster
 from harness.nodes.servers import Node
 from harness.programs.faketime import FAKED_WALL_CLOCK, FAKETIME_LIBRARY, time_namespaces
 from harness.suite.skips import PRIVILEGES

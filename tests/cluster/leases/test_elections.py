@@ -14,10 +14,11 @@ import grpc
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes import processes
-from harness.nodes.cluster import paused, quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import paused, quorate_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
+from quorate.testing import members
 from tests.cluster.writing import get
 
 LONG_TTL_S = 600
@@ -58,7 +59,7 @@ def standing(cluster: Cluster) -> Iterator[Node]:
     """Pause the leader until another one is elected. When it resumes, it briefly still considers itself the leader."""
     leader = cluster.leader()
     other = next(node for node in cluster.nodes if node is not leader)
-    pids = processes.marked(leader.mark)
+    pids = members.marked(leader.mark)
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     try:

@@ -13,7 +13,8 @@ import grpc
 import pytest
 
 from harness.callers.rpc import Caller, calling, refusal
-from harness.nodes.cluster import SERVICES, Service, quorate_cluster, restart_service, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import SERVICES, Service, quorate_cluster, restart_service
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors

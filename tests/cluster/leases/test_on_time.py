@@ -5,7 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from harness.callers.rpc import Caller, calling
-from harness.nodes.cluster import paused, quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import paused, quorate_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2 as rpc
 from tests.cluster.writing import Writer, get

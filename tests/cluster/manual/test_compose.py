@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.nodes.ports import free_port
 from quorate.node.check import health
+from quorate.testing.ports import free_port
 
 ROOT = Path(__file__).resolve().parents[3]
 BUILD_S_MAX = 600

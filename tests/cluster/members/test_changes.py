@@ -11,10 +11,11 @@ import pytest
 
 from bench.cases import failover
 from harness.checking.traffic import Traffic, traffic
+from harness.deadlines import wait_until
 from harness.nodes import members, servers
-from harness.nodes.cluster import paused, quorate_cluster, wait_until
-from harness.nodes.ports import free_port
+from harness.nodes.cluster import paused, quorate_cluster
 from harness.nodes.servers import Cluster, Node
+from quorate.testing.ports import free_port
 from tests.cluster.failures.test_nothing_lost import judged, more
 
 pytestmark = pytest.mark.timeout(300)

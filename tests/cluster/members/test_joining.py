@@ -8,7 +8,8 @@ import grpc
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes.cluster import page, quorate_cluster, restart_service, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import page, quorate_cluster, restart_service
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 

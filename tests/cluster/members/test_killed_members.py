@@ -15,9 +15,10 @@ import pytest
 
 from harness import seeds
 from harness.checking.traffic import Traffic, traffic
+from harness.deadlines import wait_until
 from harness.faults.system_calls import Place, killing, needs_strace
 from harness.nodes import members, servers
-from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
+from harness.nodes.cluster import product_cluster, quorate_cluster
 from harness.nodes.servers import Cluster, Node
 from tests.cluster.failures.test_catching_up import SMALL_SEGMENTS, images_received, same_everywhere, write_much
 from tests.cluster.failures.test_nothing_lost import judged, more

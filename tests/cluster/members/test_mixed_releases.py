@@ -10,8 +10,9 @@ import grpc
 import pytest
 
 from harness.callers.rpc import Caller, calling
+from harness.deadlines import wait_until
 from harness.nodes import releases
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes.cluster import Service, quorate_cluster, restart_service, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import Service, quorate_cluster, restart_service
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2
 from tests.cluster.writing import get, put

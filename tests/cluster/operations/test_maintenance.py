@@ -6,7 +6,8 @@ from contextlib import closing
 import grpc
 
 from harness.callers.rpc import calling, refusal
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2
 from quorate.storage.db import schema

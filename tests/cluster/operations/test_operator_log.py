@@ -2,7 +2,8 @@
 
 import json
 
-from harness.nodes.cluster import page, quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import page, quorate_cluster
 from quorate.api.http.gateway.routes import ROUTES
 from quorate.node.settings.flags import FLAGS
 

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from harness.nodes.cluster import page, quorate_cluster, restart_service, service_pid, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import page, quorate_cluster, restart_service, service_pid
 from quorate.api.metrics.page import RESTARTS
 
 PAGES = ("/health", "/livez", "/readyz", "/readyz/non_learner", "/livez/nothing", "/version", "/metrics")

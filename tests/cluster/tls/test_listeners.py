@@ -15,11 +15,12 @@ import httpx
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes.cluster import quorate_cluster, wait_until
-from harness.nodes.ports import free_ports
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Node
 from harness.programs.etcd import etcdctls
 from quorate.proto import rpc_pb2
+from quorate.testing.ports import free_ports
 
 
 @dataclass

@@ -18,7 +18,8 @@ import httpx
 import pytest
 
 from harness.callers.rpc import calling, refusal
-from harness.nodes.cluster import restart_service, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import restart_service
 from harness.nodes.secure import LOCAL, Secured, issue, secured_cluster
 from harness.nodes.servers import Node
 from harness.programs.etcd import RECORDED_WITH, generation

@@ -12,15 +12,8 @@ import grpc
 import pytest
 
 from harness.callers.rpc import Caller, calling
-from harness.nodes.cluster import (
-    Service,
-    kill_service,
-    paused,
-    quorate_cluster,
-    service_pid,
-    wait_restarted,
-    wait_until,
-)
+from harness.deadlines import wait_until
+from harness.nodes.cluster import Service, kill_service, paused, quorate_cluster, service_pid, wait_restarted
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 from tests.cluster.watching import Watching, history, within

@@ -13,7 +13,8 @@ import grpc
 import pytest
 
 from harness.callers.rpc import Caller, calling, refusal
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import HOST, Cluster, Node
 from quorate.proto import kv_pb2, rpc_pb2
 from quorate.wire import errors

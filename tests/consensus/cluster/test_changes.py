@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.fakes.neighbours import until
-from harness.nodes.ports import free_port
+from harness.deadlines import until
 from quorate.node.tls import certificates
 from quorate.proto import rpc_pb2 as rpc
+from quorate.testing.ports import free_port
 from quorate.wire import errors, levels
 from quorate.wire.errors import EtcdError
 from quorate.wire.messages import ClusterOp

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown, until
+from harness.deadlines import until
+from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown
 from quorate.consensus.member import Host
 from quorate.consensus.metrics import Metrics
 from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.neighbours import Applied as Command
-from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown, until
+from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown
 from quorate.consensus.log.loss_mark import MARK
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.histories import Applied, Verdict, judge

@@ -17,7 +17,8 @@ from typing import Any, cast
 
 import pytest
 
-from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, closing, grown, until
+from harness.deadlines import until
+from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, closing, grown
 from quorate.consensus.loop import retention as retention_of
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.members.membership import Member, pack_newcomer

@@ -15,7 +15,8 @@ from typing import Any, cast
 import google_crc32c
 import pytest
 
-from harness.fakes.neighbours import NoNetwork, until
+from harness.deadlines import until
+from harness.fakes.neighbours import NoNetwork
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Replica, Times
 from quorate.consensus.loop.snapshots import IMAGE_LIFETIME_S, PIN_PATIENCE_S, RETRY_S, Pin, SnapshotSender

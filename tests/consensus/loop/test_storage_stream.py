@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown, until
+from harness.deadlines import until
+from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.versions import CLUSTER_VERSION
 from tests.consensus.local_member import bodies, is_led, member, put, run

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from harness.fakes.neighbours import until
+from harness.deadlines import until
 from harness.tls.authority import DAY, Authority
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.connections import listen

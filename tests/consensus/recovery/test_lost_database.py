@@ -6,7 +6,8 @@ import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown, until
+from harness.deadlines import until
+from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown
 from tests.consensus.local_member import local_member, run
 
 ENTRIES = 100

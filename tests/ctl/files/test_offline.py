@@ -10,7 +10,8 @@ from pathlib import Path
 
 from click.testing import CliRunner, Result
 
-from harness.nodes.cluster import quorate_cluster, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import quorate_cluster
 from quorate.client import Client
 from quorate.ctl.quorateutl import main
 from tests.ctl.files.test_backup import ETCD_SNAPSHOT

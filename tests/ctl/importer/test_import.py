@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from harness import seeds
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import SERVICES, product_cluster, restart_service, wait_until
-from harness.nodes.ports import free_port
+from harness.nodes.cluster import SERVICES, product_cluster, restart_service
 from harness.nodes.secure import client_flags, issue, secured_cluster
 from harness.nodes.servers import Cluster
 from harness.tls.authority import Authority
@@ -24,6 +24,7 @@ from quorate.ctl.importer.progress_mark import Mark, Phase
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.kv_pb2 import Event
+from quorate.testing.ports import free_port
 from tests.ctl.importing import LEASE, LEASE_TTL_S, MARK, Importing, etcds, fill, history, imported, importing, pairs
 
 ETCDS = etcds()

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.fakes.dns import name_server
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, quorate_cluster, wait_until
+from harness.nodes.cluster import product_cluster, quorate_cluster
 from harness.nodes.secure import secured_cluster
 from harness.nodes.servers import Cluster
 from quorate.client import Client

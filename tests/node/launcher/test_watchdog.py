@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from quorate.node.launcher import watchdog
 from quorate.node.launcher.watchdog import Activity, Watchdog
 from quorate.node.process import board

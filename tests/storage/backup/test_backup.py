@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import wait_until
 from quorate.ctl.files import etcd_file
 from quorate.storage.backup import sender
 from quorate.wire.backups import DIGEST_BYTES, SIZE

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.nodes.cluster import wait_until
+from harness.deadlines import wait_until
 from quorate.ctl.files import etcd_file as reader
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import etcd_file, restoration, sender

@@ -16,10 +16,10 @@ import pytest
 from google.protobuf.message import Message
 
 from harness import deadlines, seeds
-from harness.nodes.ports import free_port
 from harness.programs import reference
 from harness.programs.etcd import generation
 from quorate.proto import rpc_pb2
+from quorate.testing.ports import free_port
 from quorate.wire.messages import Op
 from tests.storage.member import Member
 

@@ -7,12 +7,13 @@ import json
 import httpx
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.calls import FakeCalls
 from quorate.api.http.asgi import Disconnected
 from quorate.api.http.gateway.application import Gateway, metadata_of
 from quorate.api.http.gateway.routes import PATHS, ROUTES
 from quorate.wire import errors
-from tests.api.exchange import Exchange, post, request, until
+from tests.api.exchange import Exchange, post, request
 
 MESSAGE_BYTES_MAX = 10_000
 

@@ -7,13 +7,14 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.calls import FakeCalls, FakeStream
 from quorate.api.http.asgi import Disconnected
 from quorate.api.http.gateway import streams
 from quorate.api.http.gateway.application import Gateway
 from quorate.api.http.gateway.streams import Nesting
 from quorate.proto import rpc_pb2
-from tests.api.exchange import Exchange, until
+from tests.api.exchange import Exchange
 
 CREATED = rpc_pb2.WatchResponse(created=True, watch_id=3).SerializeToString()
 WATCH = "/v3/watch"

@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.calls import FakeCalls
 from quorate.api.http.asgi import Message
 from quorate.api.http.front import Front
 from quorate.api.http.gateway.application import Gateway
 from quorate.proto import rpc_pb2
-from tests.api.exchange import until, within
+from tests.api.exchange import within
 
 
 class Socket:

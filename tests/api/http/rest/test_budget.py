@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from harness.deadlines import until
 from quorate.api.http.rest import budget
 from quorate.api.http.rest.budget import MIB, Budget, Memory
 from quorate.api.http.rest.models import Pair
@@ -15,7 +16,6 @@ from quorate.api.http.rest.routing import paced_json
 from quorate.api.http.rest.store import Services, Store
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
-from tests.api.exchange import until
 
 
 def test_large_requests_share_a_limit_and_small_ones_always_pass():

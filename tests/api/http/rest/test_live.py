@@ -10,7 +10,8 @@ from typing import Any
 import httpx
 import pytest
 
-from harness.nodes.cluster import kill_service, quorate_cluster, wait_restarted, wait_until
+from harness.deadlines import wait_until
+from harness.nodes.cluster import kill_service, quorate_cluster, wait_restarted
 from harness.nodes.servers import Node
 
 

@@ -7,6 +7,7 @@ from typing import Any, cast
 
 import pytest
 
+from harness.deadlines import until
 from harness.fakes.ring import LEADER
 from quorate.api.calls.dispatch import CallLimits
 from quorate.api.calls.protocols import Done
@@ -15,7 +16,7 @@ from quorate.api.http.v2 import store_client as calls
 from quorate.wire import errors
 from quorate.wire.levels import V2_STORE
 from quorate.wire.v2 import NOTHING, Ecode, Event, Method, Request, V2Error, Wait
-from tests.api.exchange import until, within
+from tests.api.exchange import within
 
 SET = Event("set", True, 4, 9, 2, b'{"action":"set","node":{"key":"/a","modifiedIndex":4}}')
 
