@@ -16,7 +16,11 @@ class FakeStream:
     """A stream whose answers the test writes."""
 
     def __init__(
-        self, method: str, metadata: Metadata, respond: Callable[[bytes], None], done: Callable[[int, str], None]
+        self,
+        method: str,
+        metadata: Metadata,
+        respond: Callable[[bytes], None],
+        done: Callable[[EtcdError | None], None],
     ) -> None:
         self.method = method
         self.metadata = metadata
@@ -53,7 +57,7 @@ class FakeRangeStream(FakeStream):
     def send(self, body: bytes) -> None:
         part = rpc_pb2.RangeStreamResponse(range_response=rpc_pb2.RangeResponse.FromString(self._calls.range(body)))
         asyncio.get_running_loop().call_soon(self.respond, part.SerializeToString())
-        asyncio.get_running_loop().call_soon(self.done, 0, "")
+        asyncio.get_running_loop().call_soon(self.done, None)
 
 
 class FakeCalls:
@@ -85,12 +89,12 @@ class FakeCalls:
         error = self.fail.get(method)
         loop = asyncio.get_running_loop()
         if error is not None:
-            loop.call_soon(done, error.code, error.text, b"")
+            loop.call_soon(done, error, b"")
         elif method not in self._handlers:
             service, name = method[1:].split("/")
-            loop.call_soon(done, 12, errors.unknown_method_text(service, name), b"")
+            loop.call_soon(done, EtcdError.of(12, errors.unknown_method_text(service, name)), b"")
         else:
-            loop.call_soon(done, 0, "", self._handlers[method](body))
+            loop.call_soon(done, None, self._handlers[method](body))
         return None
 
     def stream(
@@ -98,7 +102,7 @@ class FakeCalls:
         method: str,
         metadata: Metadata,
         respond: Callable[[bytes], None],
-        done: Callable[[int, str], None],
+        done: Callable[[EtcdError | None], None],
         deadline_s: float | None = None,
     ) -> FakeStream:
         if method == "/etcdserverpb.KV/RangeStream":

@@ -1,8 +1,7 @@
 """A node whose state a test sets."""
 
-from quorate.api.calls.protocols import Failed
 from quorate.proto import rpc_pb2
-from quorate.wire.errors import EtcdError
+from quorate.wire.errors import CallFailed, EtcdError
 
 
 class FakeNode:
@@ -29,7 +28,7 @@ class FakeNode:
     async def read(self, serializable: bool) -> None:
         error = self.serializable_read_error if serializable else self.linearizable_read_error
         if error is not None:
-            raise Failed(error.code, error.text)
+            raise CallFailed(error)
 
     async def cluster_version(self) -> str | None:
         return self.version

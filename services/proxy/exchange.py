@@ -15,7 +15,6 @@ from typing import Any, Final
 import grpc
 from google.protobuf.message import DecodeError
 
-from quorate.api.calls.protocols import Failed
 from quorate.client import methods
 from quorate.client.errors import NoEndpointsError
 from quorate.proto import rpc_pb2 as rpc
@@ -25,7 +24,7 @@ from quorate.proxy.tallies import Figures, Tallies
 from quorate.proxy.upstream import READS, Metadata, Upstream, failed
 from quorate.proxy.watch_source import WATCH
 from quorate.proxy.watching import Watches
-from quorate.wire.errors import MALFORMED_REQUEST, Code
+from quorate.wire.errors import MALFORMED_REQUEST, CallFailed, Code
 
 UNCHANGED: Final = Rewriter(bytes, bytes)
 IDENTITY: Final = ("authorization", "token", "hasleader")  # the metadata that decides what a caller may see
@@ -34,7 +33,7 @@ Local = Callable[[bytes], Awaitable[bytes]]  # a method the proxy answers itself
 
 
 class Exchange:
-    """All calls. Failed has the code and the text for the client."""
+    """All calls. CallFailed has the code and the text for the client."""
 
     def __init__(
         self,
@@ -146,22 +145,22 @@ class Exchange:
 
     @contextlib.contextmanager
     def _counted(self, path: str) -> Iterator[None]:
-        """Count a call, and convert its errors to Failed."""
+        """Count a call, and convert its errors to CallFailed."""
         with self._tallies.call(path) as outcome:
             try:
                 yield
-            except (grpc.aio.AioRpcError, NoEndpointsError, DecodeError, Failed) as error:
+            except (grpc.aio.AioRpcError, NoEndpointsError, DecodeError, CallFailed) as error:
                 failure = _failure(error)
-                outcome.code = Code(failure.code)
+                outcome.code = Code(failure.error.code)
                 raise failure from None
 
 
-def _failure(error: grpc.aio.AioRpcError | NoEndpointsError | DecodeError | Failed) -> Failed:
+def _failure(error: grpc.aio.AioRpcError | NoEndpointsError | DecodeError | CallFailed) -> CallFailed:
     match error:
-        case Failed():
+        case CallFailed():
             return error
         case DecodeError():
-            return Failed(MALFORMED_REQUEST.code, MALFORMED_REQUEST.text)
+            return CallFailed(MALFORMED_REQUEST)
         case _:
             return failed(error)
 

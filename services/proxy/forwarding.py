@@ -8,10 +8,10 @@ from typing import Any, Final
 
 import grpc
 
-from quorate.api.calls.protocols import Failed
 from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.proxy.exchange import Exchange
 from quorate.proxy.upstream import Metadata
+from quorate.wire.errors import CallFailed
 
 NOT_PASSED_ON: Final = ("grpc-", ":", "user-agent", "content-type")  # headers of a connection, not of a call
 CODES: Final = {code.value[0]: code for code in grpc.StatusCode}
@@ -47,8 +47,8 @@ class Forwarding(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpcio has no
         async def ask(request: bytes, context: Any) -> bytes:
             try:
                 return await self._exchange.ask(path, request, passed_on(context), context.time_remaining())
-            except Failed as failure:
-                await context.abort(CODES[failure.code], failure.message)
+            except CallFailed as failure:
+                await context.abort(CODES[failure.error.code], failure.error.text)
                 raise
 
         return ask
@@ -60,8 +60,8 @@ class Forwarding(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpcio has no
                 try:
                     async for answer in answers:
                         yield answer
-                except Failed as failure:
-                    await context.abort(CODES[failure.code], failure.message)
+                except CallFailed as failure:
+                    await context.abort(CODES[failure.error.code], failure.error.text)
 
         return converse
 

@@ -7,9 +7,9 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
 
 from quorate.api.calls import faults
-from quorate.api.calls.protocols import Cancel, Done, Failed, Metadata
+from quorate.api.calls.protocols import Cancel, Done, Metadata
 from quorate.proxy.exchange import Exchange
-from quorate.wire.errors import CONTEXT_DEADLINE_EXCEEDED
+from quorate.wire.errors import CONTEXT_DEADLINE_EXCEEDED, EtcdError
 
 Converse = Callable[[AsyncIterator[bytes]], AsyncGenerator[bytes, None]]
 
@@ -30,9 +30,9 @@ class JsonCalls:
                 async with asyncio.timeout(deadline_s):
                     answer = await self._exchange.ask(method, body, list(metadata.items()), deadline_s)
             except Exception as error:  # any fault here affects this call only
-                done(*_outcome(error), b"")
+                done(_outcome(error), b"")
             else:
-                done(0, "", answer)
+                done(None, answer)
 
         task = asyncio.get_running_loop().create_task(ask())
 
@@ -46,7 +46,7 @@ class JsonCalls:
         method: str,
         metadata: Metadata,
         respond: Callable[[bytes], None],
-        done: Callable[[int, str], None],
+        done: Callable[[EtcdError | None], None],
         deadline_s: float | None = None,
     ) -> Stream:
         """Open a stream."""
@@ -65,7 +65,7 @@ class Stream:
         self,
         converse: Converse,
         respond: Callable[[bytes], None],
-        done: Callable[[int, str], None],
+        done: Callable[[EtcdError | None], None],
         deadline_s: float | None,
     ) -> None:
         self._requests: asyncio.Queue[bytes | None] = asyncio.Queue()  # None: the end
@@ -97,7 +97,7 @@ class Stream:
         self,
         converse: Converse,
         respond: Callable[[bytes], None],
-        done: Callable[[int, str], None],
+        done: Callable[[EtcdError | None], None],
         deadline_s: float | None,
     ) -> None:
         try:
@@ -106,18 +106,16 @@ class Stream:
                     await self._runs.wait()
                     respond(answer)
         except Exception as error:  # any fault here affects this call only
-            done(*_outcome(error))
+            done(_outcome(error))
         else:
-            done(0, "")
+            done(None)
 
     async def _received(self) -> AsyncIterator[bytes]:
         while (request := await self._requests.get()) is not None:
             yield request
 
 
-def _outcome(error: Exception) -> tuple[int, str]:
+def _outcome(error: Exception) -> EtcdError:
     if isinstance(error, TimeoutError):
-        return CONTEXT_DEADLINE_EXCEEDED.code, CONTEXT_DEADLINE_EXCEEDED.text
-    if isinstance(error, Failed):
-        return error.code, error.message
+        return CONTEXT_DEADLINE_EXCEEDED
     return faults.outcome(error)

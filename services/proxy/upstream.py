@@ -9,7 +9,6 @@ from typing import Any, Final
 
 import grpc
 
-from quorate.api.calls.protocols import Failed
 from quorate.client import methods
 from quorate.client.endpoints import ChannelOptions, parse_all
 from quorate.client.errors import LEARNER_TEXT, NoEndpointsError
@@ -18,7 +17,7 @@ from quorate.client.tls import TlsFiles
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.dialling import NOT_CONNECTED, Channels
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 log = logs.named("upstream")
 
@@ -106,11 +105,11 @@ class Upstream:
         await self._channels.close()
 
 
-def failed(error: grpc.aio.AioRpcError | NoEndpointsError) -> Failed:
+def failed(error: grpc.aio.AioRpcError | NoEndpointsError) -> CallFailed:
     """The outcome for the client: what the cluster returned, or that no member answers."""
     if isinstance(error, NoEndpointsError):
-        return Failed(Code.UNAVAILABLE, error.text)
-    return Failed(error.code().value[0], error.details() or "")
+        return CallFailed.of(Code.UNAVAILABLE, error.text)
+    return CallFailed.of(error.code().value[0], error.details() or "")
 
 
 async def _connected(channel: grpc.aio.Channel) -> grpc.aio.Channel | None:

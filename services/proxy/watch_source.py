@@ -9,12 +9,11 @@ from typing import Any, Final, Protocol
 
 import grpc
 
-from quorate.api.calls.protocols import Failed
 from quorate.client.errors import NoEndpointsError
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.feeds import KEPT_BYTES_MAX, Feed, Reader, Watcher
 from quorate.proxy.upstream import Metadata, Upstream, failed
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 INVALID_WATCH_ID: Final = -1
@@ -29,7 +28,7 @@ class Client(Reader, Protocol):
     def reached(self, source: Source, response: rpc.WatchResponse) -> None:
         """The watchers on this source have received all events up to the response's revision."""
 
-    def end(self, failure: Failed) -> None:
+    def end(self, failure: CallFailed) -> None:
         """The source has failed. The client's stream ends."""
 
 
@@ -107,7 +106,7 @@ class Source:
 
     async def _run(self) -> None:
         call = sending = None
-        failure = Failed(Code.UNAVAILABLE, ENDED)
+        failure = CallFailed.of(Code.UNAVAILABLE, ENDED)
         try:
             call = await self._upstream.stream(WATCH, self._metadata, None)
             sending = asyncio.ensure_future(self._send(call))

@@ -23,14 +23,13 @@ from typing import Final
 import grpc
 
 from quorate.api.calls import faults
-from quorate.api.calls.protocols import Failed
 from quorate.client.errors import NoEndpointsError
 from quorate.client.methods import RANGE
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.feeds import Feed, Watcher
 from quorate.proxy.upstream import Metadata, Upstream
 from quorate.proxy.watch_source import INVALID_WATCH_ID, Source
-from quorate.wire.errors import DUPLICATE_WATCH_ID, Code
+from quorate.wire.errors import DUPLICATE_WATCH_ID, CallFailed, Code
 
 ASK_S: Final = 2.0
 BEHIND_MAX: Final = 1000  # revisions that a watcher on a shared source may have to catch up at its start
@@ -48,8 +47,8 @@ class Watches:
         self._events_merged = 0  # on sources that are over
 
     async def converse(self, requests: AsyncIterator[bytes], identity: Metadata) -> AsyncGenerator[bytes, None]:
-        """Serve one stream until its client leaves; Failed when it breaks. `identity` is the metadata that decides what
-        a caller may see.
+        """Serve one stream until its client leaves; CallFailed when it breaks. `identity` is the metadata that decides
+        what a caller may see.
         """
         conversation = Conversation(self, identity)
         reading = asyncio.ensure_future(conversation.read(requests))
@@ -106,7 +105,7 @@ class Conversation:
         self._news = asyncio.Event()
         self._room = asyncio.Event()
         self._room.set()
-        self._failure: Failed | None = None
+        self._failure: CallFailed | None = None
 
     # --- the client ----------------------------------------------------------------------------------------
 
@@ -123,10 +122,10 @@ class Conversation:
                     case "progress_request":
                         self._ask_progress()
         except Exception as error:  # any fault here affects this stream only
-            self.end(Failed(*faults.outcome(error)))
+            self.end(CallFailed(faults.outcome(error)))
 
     async def answers(self) -> AsyncIterator[bytes]:
-        """The answers as they come; Failed when the stream breaks."""
+        """The answers as they come; CallFailed when the stream breaks."""
         while True:
             await self._news.wait()
             self._news.clear()
@@ -141,7 +140,7 @@ class Conversation:
 
     def close(self) -> None:
         """Remove all watchers: the client has left or the stream has failed."""
-        self._failure = self._failure or Failed(Code.CANCELLED, "")
+        self._failure = self._failure or CallFailed.of(Code.CANCELLED, "")
         for place in self._places.values():
             place.source.leave(place.feed, place.watcher)
         self._places.clear()
@@ -159,7 +158,7 @@ class Conversation:
         if self._waiting_bytes > WAITING_BYTES:
             self._room.clear()
         if self._waiting_bytes > WAITING_BYTES_MAX:
-            self.end(Failed(Code.UNAVAILABLE, TOO_SLOW))
+            self.end(CallFailed.of(Code.UNAVAILABLE, TOO_SLOW))
 
     def reached(self, source: Source, response: rpc.WatchResponse) -> None:
         """Answer a progress request once all sources have reported their revision."""
@@ -171,7 +170,7 @@ class Conversation:
         if not self._awaited:
             self.take(self._least, self._least.SerializeToString())
 
-    def end(self, failure: Failed) -> None:
+    def end(self, failure: CallFailed) -> None:
         """End the stream after the answers that are waiting."""
         self._failure = self._failure or failure
         self._news.set()

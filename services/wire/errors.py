@@ -4,9 +4,9 @@ Clients compare the text first and the code second, so both equal etcd 3.6's to 
 sent as its `id`, one byte. The id of a removed error is never reused. 0 means no error.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import IntEnum
-from typing import Final
+from typing import Final, Self
 
 
 class Code(IntEnum):
@@ -75,11 +75,20 @@ class EtcdError:
     table and therefore sends as UNKNOWN. It holds the code in etcd's own list.
     """
 
-    id: int  # 1..255: one byte on a local socket
+    id: int  # 1..255: one byte on a local socket; 0 for an error outside the catalogue
     name: str  # the constant's name, for logs
     text: str
     code: Code
     declared: Code | None = None
+
+    @classmethod
+    def of(cls, code: int, text: str) -> Self:
+        """An error outside the catalogue."""
+        return cls(0, "", text, Code(code))
+
+    def with_text(self, text: str) -> Self:
+        """The same error with a text that says more."""
+        return replace(self, text=text)
 
     @property
     def http_status(self) -> int:
@@ -93,13 +102,16 @@ class EtcdError:
 
 
 class CallFailed(Exception):
-    """A call failed with an error of the catalogue. Raised where the failure is found; api translates it for the
-    client.
-    """
+    """A call failed. Raised where the failure is found; api translates it for the client."""
 
     def __init__(self, error: EtcdError) -> None:
         super().__init__(error.text)
         self.error = error
+
+    @staticmethod
+    def of(code: int, text: str) -> "CallFailed":
+        """A failure with an error outside the catalogue."""
+        return CallFailed(EtcdError.of(code, text))
 
 
 # Declared by etcd (rpctypes).

@@ -133,7 +133,7 @@ def test_client_deadline_ends_the_call_at_the_server_too() -> None:
             request = rpc_pb2.PutRequest(key=b"a").SerializeToString()
             w.calls.unary(f"{KV}/Put", request, {}, lambda *answer: done.append(answer), 0.05)
             await until(lambda: bool(done))
-            assert done == [(4, "context deadline exceeded", b"")]
+            assert done == [(errors.CONTEXT_DEADLINE_EXCEEDED, b"")]
 
     run(scenario)
 
@@ -149,8 +149,8 @@ def put_directly(w: Worker, value: bytes = b"") -> list[Answer]:
     return answers
 
 
-async def put_alone(w: Worker, value: bytes) -> int:
-    """Send a put and return its status code."""
+async def put_alone(w: Worker, value: bytes) -> errors.EtcdError | None:
+    """Send a put and return its error."""
     answers = put_directly(w, value)
     await until(lambda: bool(answers))
     return answers[0][0]
@@ -179,7 +179,7 @@ def test_request_without_an_answer_times_out_as_etcds() -> None:
             w.fake.is_silent = True
             answers = put_directly(w)
             await until(lambda: bool(answers))
-            assert answers == [(14, "etcdserver: request timed out", b"")]
+            assert answers == [(errors.TIMEOUT, b"")]
             assert w.ring.waiting == 0
 
     run(scenario)
@@ -192,8 +192,7 @@ def test_a_timeout_after_an_election_names_the_election() -> None:
             answers = put_directly(w)
             w.fake.say_role(replace(LEADER, term=3))
             await until(lambda: bool(answers))
-            text = "etcdserver: request timed out, possibly due to previous leader failure"
-            assert answers == [(14, text, b"")]
+            assert answers == [(errors.TIMEOUT_DUE_TO_LEADER_FAIL, b"")]
 
     run(scenario)
 
@@ -267,10 +266,10 @@ def test_calls_that_timed_out_during_a_restart_free_their_place(monkeypatch: pyt
             w.fake.stop_consensus()
             await until(w.ring.consensus.gone)
             for _ in range(3):
-                assert errors.TIMEOUT.code == await put_alone(w, bytes(2000))
+                assert errors.TIMEOUT == await put_alone(w, bytes(2000))
             w.fake.start_consensus()
             await until(lambda: w.ring.consensus.opened and not w.ring.consensus.gone())
-            assert 0 == await put_alone(w, bytes(2000))
+            assert await put_alone(w, bytes(2000)) is None
 
     run(scenario)
 
@@ -504,7 +503,7 @@ def test_shutdown_ends_lasting_streams_of_the_gateway_once() -> None:
             streams[0].cancel()
             w.listener.grpc.drain()
             w.listener.grpc.drain()
-            assert ended == [(14, "etcdserver: server stopped")]
+            assert ended == [(errors.STOPPED,)]
 
     run(scenario)
 

@@ -11,8 +11,6 @@ ALLOWED = {
     "harness/seeds.py": "draws the seed of a run",
     "harness/chaos/__main__.py": "draws and prints the default of --seed",
     "harness/fuzzing/__main__.py": "draws and prints the default of --seed",
-    "harness/nodes/ports.py": "two runs with one seed must not take the same ports",
-    "harness/nodes/processes.py": "two runs with one seed must not mark their processes alike",
 }
 
 

@@ -16,6 +16,7 @@ from harness.simulation.whole.system.world import SECOND
 from quorate.api.calls.gate import Gate
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors, levels
+from quorate.wire.errors import EtcdError
 from quorate.wire.messages import Op
 
 OLD = 0  # the level of version 0.1.0, which says none
@@ -48,17 +49,17 @@ def install(cluster: SimCluster, node: SimNode, level: int) -> None:
     cluster.world.run(cluster.world.now + 2 * SECOND)
 
 
-def use(cluster: SimCluster, node: SimNode) -> tuple[int, str]:
-    """Put a key as a call does that needs a new feature. The code and text of the answer."""
-    answers: list[tuple[int, str]] = []
+def use(cluster: SimCluster, node: SimNode) -> EtcdError | None:
+    """Put a key as a call does that needs a new feature. Its error, if any."""
+    answers: list[EtcdError | None] = []
 
     def ask() -> None:
         ring = node.api.ring
         assert ring is not None
         body = rpc.PutRequest(key=b"k", value=b"v").SerializeToString()
 
-        def done(code: int, text: str, _body: bytes) -> None:
-            answers.append((code, text))
+        def done(error: EtcdError | None, _body: bytes) -> None:
+            answers.append(error)
 
         Gate(ring).ask(levels.V2_STORE, done, None, lambda: ring.add(ring.writes, Op.PUT, body, done))
 
@@ -78,13 +79,13 @@ def test_the_level_rises_when_the_last_member_is_upgraded_and_used(cluster: SimC
     for node, behind in ((first, second), (second, third)):
         install(cluster, node, levels.KNOWN)
         settle(cluster)
-        code, text = use(cluster, node)
-        assert (errors.TOO_OLD_MEMBER.code, True) == (code, behind.name in text), text
-    assert TOO_OLD.format(third.name) == text
+        error = use(cluster, node)
+        assert (errors.TOO_OLD_MEMBER.code, True) == (error.code, behind.name in error.text), error
+    assert TOO_OLD.format(third.name) == error.text
     install(cluster, third, levels.KNOWN)
     settle(cluster)
     assert [0, 0, 0] == [level_of(node) for node in cluster.nodes]  # not before the first use
-    assert (0, "") == use(cluster, second)
+    assert use(cluster, second) is None
     settle(cluster)
     assert [1, 1, 1] == [level_of(node) for node in cluster.nodes]
     for node in cluster.nodes:
@@ -103,9 +104,9 @@ def test_a_member_that_was_downgraded_or_is_away_prevents_the_first_use(cluster:
     first, _second, third = cluster.nodes
     install(cluster, third, OLD)
     settle(cluster)
-    assert (errors.TOO_OLD_MEMBER.code, TOO_OLD.format(third.name)) == use(cluster, first)
+    assert errors.TOO_OLD_MEMBER.with_text(TOO_OLD.format(third.name)) == use(cluster, first)
     third.switch_off(10 * SECOND)
-    assert "not connected" in use(cluster, first)[1]
+    assert "not connected" in use(cluster, first).text
     assert 0 == level_of(first)
     cluster.world.run(cluster.world.now + 11 * SECOND)
     settle(cluster)
@@ -116,10 +117,10 @@ def test_a_member_that_is_downgraded_after_the_first_use_stops_and_can_be_upgrad
         install(cluster, node, levels.KNOWN)
         settle(cluster)
     first, _second, third = cluster.nodes
-    assert (0, "") == use(cluster, first)
+    assert use(cluster, first) is None
     install(cluster, third, OLD)
     assert "features of Quorate 0.2.0" in cluster.refusals[0]
-    assert (0, "") == use(cluster, first)
+    assert use(cluster, first) is None
     assert levels.KNOWN == third.level  # the simulated operator has done as the sentence says
     settle(cluster)
     cluster.check_replicas()

@@ -40,7 +40,7 @@ def test_recording_begins_with_the_last_upgraded_member(cluster: SimCluster) -> 
     assert cluster.world.run(end, lambda: all(ring is not None and ring.writes.stamp is not None for ring in rings))
     began = cluster.world.now // SECOND
     for node in cluster.nodes:
-        assert (0, "") == use(cluster, node)
+        assert use(cluster, node) is None
     settle(cluster)
     cluster.check_replicas()
     for node in cluster.nodes:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from quorate.wire.errors import EtcdError
+
 VERSIONS_MAX: Final = 32  # of clients; any further version is counted as unknown
 UNKNOWN: Final = "unknown"
 
@@ -23,10 +25,10 @@ class Tally:
         self.ok = 0
         self.failed: dict[int, int] = {}  # by gRPC code
 
-    def finished(self, code: int) -> None:
+    def finished(self, error: EtcdError | None) -> None:
         """Count the end of a call."""
-        if code:
-            self.failed[code] = self.failed.get(code, 0) + 1
+        if error:
+            self.failed[error.code] = self.failed.get(error.code, 0) + 1
         else:
             self.ok += 1
 

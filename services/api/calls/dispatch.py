@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, Protocol
 from quorate.api.calls import faults
 from quorate.api.calls.counters import REQUESTS, Requests, Tally
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata
+from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.api.http2.messages import PREFIX_BYTES, prefix
 from quorate.wire import errors
@@ -70,7 +70,6 @@ NODE_CONTEXT.requests = Requests()  # not counted in the metrics
 
 Unary = Callable[[bytes, Context, Done, float | None], Cancel | None]
 Respond = Callable[[bytes], None]
-StreamDone = Callable[[int, str], None]
 
 
 class Responses(Protocol):
@@ -122,7 +121,7 @@ class CallLimits:
 
 
 class Calls:
-    """The single entry point for calls into the node. Implements `calling.Calls`."""
+    """The single entry point for calls into the node. Implements `protocols.Calls`."""
 
     def __init__(
         self,
@@ -147,18 +146,18 @@ class Calls:
     def unary(
         self, method: str, body: bytes, metadata: Metadata, done: Done, deadline_s: float | None = None
     ) -> Cancel | None:
-        """See `calling.UnaryCalls`. `done` may be called before this returns."""
+        """See `protocols.UnaryCalls`. `done` may be called before this returns."""
         route = self.routes.get(method)
         if route is None:
-            done(errors.Code.UNIMPLEMENTED, self.unknown_text(method), b"")
+            done(self.unknown(method), b"")
             return None
         expires_at = None if deadline_s is None else self._ring.now() + deadline_s
         tally = self.tallies[method]
         tally.started += 1
 
-        def counted(code: int, message: str, response: bytes) -> None:
-            tally.finished(code)
-            done(code, message, response)
+        def counted(error: EtcdError | None, response: bytes) -> None:
+            tally.finished(error)
+            done(error, response)
 
         return self.start(route, body, Context(metadata) if metadata else NO_CONTEXT, counted, expires_at)
 
@@ -172,7 +171,7 @@ class Calls:
                 return self._identify(route, body, context, done, expires_at)
             return route.start(body, context, done, expires_at)
         except Exception as reason:  # any fault here affects this call only
-            done(*faults.outcome(reason), b"")
+            done(faults.outcome(reason), b"")
         return None
 
     def _identify(
@@ -183,16 +182,16 @@ class Calls:
             return route.start(body, context, done, expires_at)
         waiting = Deferred()
 
-        def go_on(code: int, message: str) -> None:
+        def go_on(error: EtcdError | None) -> None:
             if waiting.is_cancelled:
                 return
-            if code:
-                done(code, message, b"")
+            if error:
+                done(error, b"")
                 return
             try:
                 waiting.start(lambda: route.start(body, context, done, expires_at))
             except Exception as reason:  # as in `start`
-                done(*faults.outcome(reason), b"")
+                done(faults.outcome(reason), b"")
 
         self.callers.ask(context, go_on)
         return waiting.cancel
@@ -205,11 +204,11 @@ class Calls:
         done: StreamDone,
         deadline_s: float | None = None,
     ) -> CallStream:
-        """See `calling.StreamCalls`."""
+        """See `protocols.StreamCalls`."""
         expires_at = None if deadline_s is None else self._ring.now() + deadline_s
         route = self.streams.get(method)
         if route is None:
-            return _Refused(self._ring, errors.Code.UNIMPLEMENTED, self.unknown_text(method), done)
+            return _Refused(self._ring, self.unknown(method), done)
         if not route.is_lasting:
             return self.open(route, Context(metadata), _Single(respond), done, expires_at)
         bound = _Bound(done)
@@ -243,7 +242,7 @@ class Calls:
                 return route.open(context, responses, done)
             return self._bound(route, context, responses, done, expires_at)
         except Exception as reason:  # as in `start`
-            return _Refused(self._ring, *faults.outcome(reason), done)
+            return _Refused(self._ring, faults.outcome(reason), done)
 
     def _bound(
         self, route: StreamRoute, context: Context, responses: Responses, done: StreamDone, expires_at: float | None
@@ -286,12 +285,12 @@ class Calls:
         for bound in list(self._want_leader):
             bound.end(errors.NO_LEADER)
 
-    def unknown_text(self, method: str) -> str:
-        """gRPC's error text for an unknown method."""
+    def unknown(self, method: str) -> EtcdError:
+        """gRPC's error for an unknown method."""
         service, _, name = method.removeprefix("/").rpartition("/")
         if service in self._services:
-            return errors.unknown_method_text(service, name)
-        return errors.unknown_service_text(service)
+            return EtcdError.of(errors.Code.UNIMPLEMENTED, errors.unknown_method_text(service, name))
+        return EtcdError.of(errors.Code.UNIMPLEMENTED, errors.unknown_service_text(service))
 
     def _admit(self, context: Context, serves_learner: bool) -> None:
         """Make etcd's checks before the request is parsed, in etcd's order."""
@@ -343,15 +342,15 @@ class _Bound:
         self._done = done
         self._is_over = False
 
-    def finish(self, code: int, message: str) -> None:
+    def finish(self, error: EtcdError | None) -> None:
         if not self._is_over:
             self._release()
-            self._done(code, message)
+            self._done(error)
 
     def end(self, error: EtcdError) -> None:
         if not self._is_over:
             self._opened.cancel()
-            self.finish(error.code, error.text)
+            self.finish(error)
 
     def send(self, body: bytes) -> None:
         if not self._is_over:
@@ -387,9 +386,9 @@ class _Bound:
 class _Refused:
     """A refused stream. It ends at the next turn of the loop and ignores all input."""
 
-    def __init__(self, ring: Ring, code: int, message: str, done: StreamDone) -> None:
+    def __init__(self, ring: Ring, error: EtcdError, done: StreamDone) -> None:
         self._is_over = False
-        ring.soon(self._end, code, message, done)
+        ring.soon(self._end, error, done)
 
     def send(self, body: bytes) -> None:
         pass
@@ -406,10 +405,10 @@ class _Refused:
     def resume(self) -> None:
         pass
 
-    def _end(self, code: int, message: str, done: StreamDone) -> None:
+    def _end(self, error: EtcdError | None, done: StreamDone) -> None:
         if not self._is_over:
             self._is_over = True
-            done(code, message)
+            done(error)
 
 
 def _service_of(method: str) -> str:

@@ -16,39 +16,39 @@ from google.protobuf.message import DecodeError
 from quorate.api.calls.protocols import Done, DoneInParts
 from quorate.node import logs
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 
 MESSAGE: Final = "a call failed by a fault of this program"
 
 log = logs.named("api")
 
 
-def outcome(error: Exception) -> tuple[int, str]:
-    """Code and text for the caller, whether the call ended with a refusal, an unreadable request or a fault."""
+def outcome(error: Exception) -> EtcdError:
+    """The error for the caller, whether the call ended with a refusal, an unreadable request or a fault."""
     if isinstance(error, CallFailed):
-        return error.error.code, error.error.text
+        return error.error
     if isinstance(error, DecodeError):
-        return errors.MALFORMED_REQUEST.code, errors.MALFORMED_REQUEST.text
+        return errors.MALFORMED_REQUEST
     return report(error)
 
 
-def report(error: BaseException, **fields: object) -> tuple[int, str]:
-    """Log the fault once. Returns the code and the text for the caller."""
+def report(error: BaseException, **fields: object) -> EtcdError:
+    """Log the fault once. Returns the error for the caller."""
     log.fault(MESSAGE, error, **fields)
-    return errors.INTERNAL_FAULT.code, errors.INTERNAL_FAULT.text
+    return errors.INTERNAL_FAULT
 
 
 def after(done: Done, go_on: Callable[[], object]) -> Done:
     """A callback that calls `go_on` after a success, and passes an error to `done`. `go_on` may raise CallFailed."""
 
-    def checked(code: int, message: str, _answer: bytes) -> None:
-        if code:
-            done(code, message, b"")
+    def checked(error: EtcdError | None, _answer: bytes) -> None:
+        if error:
+            done(error, b"")
             return
         try:
             go_on()
         except CallFailed as failed:
-            done(failed.error.code, failed.error.text, b"")
+            done(failed.error, b"")
 
     return checked
 
@@ -61,7 +61,7 @@ def answer_one(done: Done, error_id: int, answer: bytes) -> None:
         if error_id:
             answer_error(done, error_id, answer)
         else:
-            done(0, "", answer)
+            done(None, answer)
     except Exception as fault:  # any fault here affects this call only
         answer_fault(done, fault)
 
@@ -69,7 +69,7 @@ def answer_one(done: Done, error_id: int, answer: bytes) -> None:
 def answer_in_parts(done: DoneInParts, parts: list[memoryview]) -> None:
     """Complete one command with a large response."""
     try:
-        done(0, "", parts)
+        done(None, parts)
     except Exception as fault:  # any fault here affects this call only
         answer_fault(done, fault)
 
@@ -77,10 +77,10 @@ def answer_in_parts(done: DoneInParts, parts: list[memoryview]) -> None:
 def answer_error(done: Done, error_id: int, text: bytes) -> None:
     """Complete a call with the error of this number. A non-empty `text` replaces the error's usual text."""
     error = errors.by_id(error_id)
-    done(error.code, text.decode() or error.text, b"")
+    done(error.with_text(text.decode()) if text else error, b"")
 
 
 def answer_fault(done: Done, fault: Exception) -> None:
     """The callback raised while it processed the answer. Call it again with an error, which it passes on unchanged."""
     with contextlib.suppress(Exception):  # the fault is already in the log
-        done(*report(fault), b"")
+        done(report(fault), b"")

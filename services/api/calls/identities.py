@@ -21,7 +21,7 @@ from typing import Final, Protocol
 
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors, system
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import UNJUDGED, AuthState, Caller
 from quorate.wire.messages import Kind, Op, Part
 
@@ -32,7 +32,7 @@ JWT_CHECK_S: Final = 1.0  # how long a JWT may be used after its expiry
 TOKEN_BYTES_MAX: Final = 16_384
 BEARER: Final = "Bearer "
 
-Then = Callable[[int, str], None]  # gRPC code (0: the context has its identity now) and message
+Then = Callable[[EtcdError | None], None]  # without an error, the context has its identity now
 
 
 class Claim(Protocol):
@@ -81,15 +81,15 @@ class Callers:
         storage has checked the token.
         """
         if claim.epoch == self.epoch:
-            then(0, "")
+            then(None)
             return
         try:
             known = self.recognize(claim)
         except CallFailed as failed:
-            then(failed.error.code, failed.error.text)
+            then(failed.error)
             return
         if known:
-            then(0, "")
+            then(None)
         else:
             self.ask(claim, then)
 
@@ -117,12 +117,12 @@ class Callers:
         token = (claim.token or "").removeprefix(BEARER)
         waiting = self._asking.get(token)
         if self._waiting >= WAITING_MAX:
-            then(errors.TOO_MANY_REQUESTS.code, errors.TOO_MANY_REQUESTS.text)
+            then(errors.TOO_MANY_REQUESTS)
         elif waiting is not None:
             self._waiting += 1
             waiting.append((claim, then))
         elif len(token) > TOKEN_BYTES_MAX or not _is_encodable(token):
-            then(errors.INVALID_AUTH_TOKEN.code, errors.INVALID_AUTH_TOKEN.text)
+            then(errors.INVALID_AUTH_TOKEN)
         else:
             self._waiting += 1
             self._asking[token] = [(claim, then)]
@@ -160,20 +160,20 @@ class Callers:
         try:
             self._ring.add(lane, Op.TOKEN, token.encode(), partial(self._on_answer, token, is_first))
         except CallFailed as failed:
-            self._ring.soon(self._on_answer, token, False, failed.error.code, failed.error.text, b"")
+            self._ring.soon(self._on_answer, token, False, failed.error, b"")
 
-    def _on_answer(self, token: str, is_first: bool, code: int, message: str, identity: bytes) -> None:
-        if code == errors.INVALID_AUTH_TOKEN.code and is_first and _has_simple_form(token):
+    def _on_answer(self, token: str, is_first: bool, error: EtcdError | None, identity: bytes) -> None:
+        if error == errors.INVALID_AUTH_TOKEN and is_first and _has_simple_form(token):
             self._ask_storage(token, is_first=False)
             return
-        if not code:
+        if not error:
             self._remember(token, Session(identity))
         asked = self._asking.pop(token, [])
         self._waiting -= len(asked)
         for claim, then in asked:
-            if not code:
+            if not error:
                 self._settle(claim, identity)
-            then(code, message)
+            then(error)
 
     def _on_state(self, body: bytes) -> None:
         self.state = AuthState.unpack(body)
@@ -193,8 +193,8 @@ class Callers:
                     self._refresh(token)
 
     def _refresh(self, token: str) -> None:
-        def refreshed(code: int, _message: str, _identity: bytes) -> None:
-            if code == errors.INVALID_AUTH_TOKEN.code and self._sessions.pop(token, None) is not None:
+        def refreshed(error: EtcdError | None, _identity: bytes) -> None:
+            if error == errors.INVALID_AUTH_TOKEN and self._sessions.pop(token, None) is not None:
                 self.epoch += 1
 
         try:

@@ -23,21 +23,21 @@ class NodeView(Protocol):
         """A sentence for each other process of the node that hangs."""
 
     async def status(self) -> rpc_pb2.StatusResponse:
-        """Maintenance.Status of this member. Needs no quorum. Raises Failed."""
+        """Maintenance.Status of this member. Needs no quorum. Raises CallFailed."""
 
     async def read(self, serializable: bool) -> None:
         """Read one key, from this member's own state or after asking a quorum, within etcd's time limit. May raise
-        Failed.
+        CallFailed.
         """
 
     async def cluster_version(self) -> str | None:
         """The version that the members have agreed on, such as "3.6.0". None until they have."""
 
     async def members(self) -> list[rpc_pb2.Member]:
-        """The members that this one knows. Needs no quorum. Raises Failed."""
+        """The members that this one knows. Needs no quorum. Raises CallFailed."""
 
     async def leases(self) -> rpc_pb2.LeaseLeasesResponse:
-        """All leases that this member knows. Raises Failed."""
+        """All leases that this member knows. Raises CallFailed."""
 
     async def statistics(self) -> list[str]:
         """The metrics of the node's other processes as Prometheus text. Processes that do not answer in time are

@@ -8,10 +8,13 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol, TypeGuard, TypeVar
 
+from quorate.wire.errors import CallFailed, EtcdError
+
 Metadata = Mapping[str, str]  # gRPC metadata, names in lower case
 NO_METADATA: Final[Metadata] = {}
-Done = Callable[[int, str, bytes], None]  # gRPC code, message (empty when OK), response (empty unless OK)
-DoneInParts = Callable[[int, str, bytes | list[memoryview]], None]  # the response may come in parts
+Done = Callable[[EtcdError | None, bytes], None]  # the response is empty if there is an error
+StreamDone = Callable[[EtcdError | None], None]
+DoneInParts = Callable[[EtcdError | None, bytes | list[memoryview]], None]  # the response may come in parts
 Method = TypeVar("Method", bound=Callable[..., None])
 Cancel = Callable[[], None]  # ends a call whose caller has given up; harmless after the call is done
 
@@ -84,7 +87,7 @@ class StreamCalls(Protocol):
         method: str,
         metadata: Metadata,
         respond: Callable[[bytes], None],
-        done: Callable[[int, str], None],
+        done: Callable[[EtcdError | None], None],
         deadline_s: float | None = None,
     ) -> CallStream:
         """Open a stream. `respond` gets each response; `done` gets the final code and message, once.
@@ -97,24 +100,15 @@ class Calls(UnaryCalls, StreamCalls, Protocol):
     """All calls that the front door can make."""
 
 
-class Failed(Exception):
-    """The call ended with a code other than OK."""
-
-    def __init__(self, code: int, message: str) -> None:
-        super().__init__(message)
-        self.code = code
-        self.message = message
-
-
 def awaited() -> tuple[asyncio.Future[bytes], Done]:
-    """Create a response future and the `done` that completes it. The future raises Failed and may be cancelled."""
+    """Create a response future and the `done` that completes it. The future raises CallFailed and may be cancelled."""
     answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
-    def done(code: int, message: str, response: bytes) -> None:
+    def done(error: EtcdError | None, response: bytes) -> None:
         if answer.done():
             return
-        if code:
-            answer.set_exception(Failed(code, message))
+        if error:
+            answer.set_exception(CallFailed(error))
         else:
             answer.set_result(response)
 
@@ -124,13 +118,13 @@ def awaited() -> tuple[asyncio.Future[bytes], Done]:
 async def call(
     calls: UnaryCalls, method: str, body: bytes, metadata: Metadata, deadline_s: float | None = None
 ) -> bytes:
-    """Return the response of a unary call. Raises Failed. Cancelling the caller cancels the call."""
+    """Return the response of a unary call. Raises CallFailed. Cancelling the caller cancels the call."""
     return await response_of(lambda done: calls.unary(method, body, metadata, done, deadline_s))
 
 
 async def response_of(start: Callable[[Done], Cancel | None]) -> bytes:
-    """Start a call and return its response. Raises Failed, and what `start` raises. Cancelling the caller cancels the
-    call.
+    """Start a call and return its response. Raises CallFailed, and what `start` raises. Cancelling the caller cancels
+    the call.
     """
     answer, done = awaited()
     cancel = start(done)

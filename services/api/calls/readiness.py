@@ -17,7 +17,7 @@ from quorate.api.calls.ring import Ring
 from quorate.node import logs
 from quorate.node.process import board
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import NODE, Need
 from quorate.wire.messages import Op
 
@@ -38,9 +38,9 @@ async def wait_joined(ring: Ring, timeout_s: float = inf) -> None:
     asked_at = -inf
     answered = asyncio.Event()
 
-    def done(code: int, message: str, _response: bytes) -> None:
+    def done(error: EtcdError | None, _response: bytes) -> None:
         # A member with other data than its leader refuses every read. It has to serve, so that clients see why.
-        if not code or message == errors.CORRUPT.text:
+        if not error or error == errors.CORRUPT:
             answered.set()
 
     while not answered.is_set() and not board.has_joined():

@@ -409,7 +409,7 @@ class Ring:
                     if error_id:
                         answer_error(done, error_id, answer)
                     else:
-                        done(0, "", answer)
+                        done(None, answer)
                 except Exception as fault:  # any fault here affects this call only
                     answer_fault(done, fault)
             return

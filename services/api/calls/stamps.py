@@ -11,7 +11,7 @@ from quorate.api.calls.gate import Gate
 from quorate.api.calls.ring import Ring
 from quorate.node import logs
 from quorate.wire import system
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.levels import WHO_AND_WHEN
 from quorate.wire.stamps import stamp
 
@@ -43,16 +43,16 @@ class Recording:
         try:
             self._gate.ask(WHO_AND_WHEN, self._refused, None, self._begin)
         except CallFailed as failed:
-            self._refused(failed.error.code, failed.error.text, b"")
+            self._refused(failed.error, b"")
 
     def _begin(self) -> None:
         self._is_asking = False
         self._ring.writes.stamp = _now
         log.info("recording the user and the time of changes")
 
-    def _refused(self, _code: int, reason: str, _answer: bytes) -> None:
-        if self._refusals in COMPLAINTS:
-            log.warn("changes are not recorded yet", reason=reason)
+    def _refused(self, error: EtcdError | None, _answer: bytes) -> None:
+        if error and self._refusals in COMPLAINTS:
+            log.warn("changes are not recorded yet", reason=error.text)
         self._refusals += 1
         self._ring.at(self._ring.now() + RETRY_S, self._again)
 

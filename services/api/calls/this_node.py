@@ -12,7 +12,7 @@ from google.protobuf.wrappers_pb2 import StringValue
 
 from quorate.api.calls.dispatch import NODE_CONTEXT, Calls
 from quorate.api.calls.node_view import Report
-from quorate.api.calls.protocols import Done, Failed, awaited
+from quorate.api.calls.protocols import Done, awaited
 from quorate.api.calls.ring import Ring
 from quorate.node.process import board
 from quorate.proto import rpc_pb2
@@ -50,13 +50,13 @@ class ThisNode:
         return [board.complaint(program) for program in self._ring.hung]
 
     async def status(self) -> rpc_pb2.StatusResponse:
-        """Maintenance.Status of this member; raises Failed."""
+        """Maintenance.Status of this member; raises CallFailed."""
         status = self._calls.routes["/etcdserverpb.Maintenance/Status"]
         body = await self._asked(lambda done: self._calls.start(status, b"", NODE_CONTEXT, done, None))
         return rpc_pb2.StatusResponse.FromString(body)
 
     async def read(self, serializable: bool) -> None:
-        """Read one key; raises Failed."""
+        """Read one key; raises CallFailed."""
         body = rpc_pb2.RangeRequest(key=HEALTH_KEY, limit=1, serializable=serializable).SerializeToString()
         ring = self._ring
 
@@ -70,23 +70,23 @@ class ThisNode:
         expires_at = self._ring.now() + VERSION_TIMEOUT_S
         try:
             body = await self._asked(lambda done: self._ring.call(ClusterOp.VERSION, b"", done, expires_at))
-        except Failed:
+        except CallFailed:
             return None
         return rpc_pb2.DowngradeResponse.FromString(body).version or None
 
     async def members(self) -> list[rpc_pb2.Member]:
-        """The members that this one knows, without asking a quorum. Raises Failed."""
+        """The members that this one knows, without asking a quorum. Raises CallFailed."""
         body = await self._asked(lambda done: self._ring.call(ClusterOp.MEMBER_LIST, b"", done))
         return list(rpc_pb2.MemberListResponse.FromString(body).members)
 
     async def leases(self) -> rpc_pb2.LeaseLeasesResponse:
-        """All leases that this member knows. Raises Failed."""
+        """All leases that this member knows. Raises CallFailed."""
         ring = self._ring
         body = await self._asked(lambda done: ring.add(ring.local, Op.LEASE_LEASES, b"", done, identity=NODE))
         return rpc_pb2.LeaseLeasesResponse.FromString(body)
 
     async def figures(self) -> str:
-        """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises Failed."""
+        """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises CallFailed."""
         body = await self._asked(lambda done: self._ring.call(ClusterOp.FIGURES, b"", done))
         return str(StringValue.FromString(body).value)
 
@@ -135,12 +135,9 @@ class ThisNode:
         }
 
     async def _asked(self, start: Callable[[Done], object]) -> bytes:
-        """Send one request over the ring and return the answer. Raises Failed."""
+        """Send one request over the ring and return the answer. Raises CallFailed."""
         answer, done = awaited()
-        try:
-            start(done)
-        except CallFailed as failed:
-            raise Failed(failed.error.code, failed.error.text) from failed
+        start(done)
         return await answer
 
     def _on_figures(self, body: bytes) -> None:

@@ -9,8 +9,8 @@ import asyncio
 from google.protobuf.message import Message
 
 from quorate.api.calls import faults
-from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
-from quorate.api.calls.protocols import CallStream, Failed
+from quorate.api.calls.dispatch import Context, Responses, Route, StreamRoute
+from quorate.api.calls.protocols import CallStream, StreamDone
 from quorate.api.concurrency.feed import Compacted, Feed
 from quorate.api.concurrency.recipes import Keys, Recipes, first_created, is_created_at
 from quorate.proto import kv_pb2
@@ -27,7 +27,7 @@ from quorate.proto.v3election_pb2 import (
     ResignResponse,
 )
 from quorate.wire import errors
-from quorate.wire.errors import Code, EtcdError
+from quorate.wire.errors import CallFailed, Code, EtcdError
 from quorate.wire.ranges import prefix_end
 
 
@@ -57,7 +57,7 @@ class Election:
         if not taken.succeeded and taken.responses[0].response_range.kvs[0].value != request.value:
             try:
                 await _proclaim(keys, leader, request.value)
-            except Failed:
+            except CallFailed:
                 await _resign(keys, leader)
                 raise
         await self._recipes.turn(place)
@@ -71,7 +71,7 @@ class Election:
     async def leader(self, keys: Keys, request: LeaderRequest) -> LeaderResponse:
         found = await keys.get(first_created(request.name + b"/"))
         if not found.kvs:
-            raise _failed(errors.ELECTION_NO_LEADER)
+            raise CallFailed(errors.ELECTION_NO_LEADER)
         return LeaderResponse(header=found.header, kv=found.kvs[0])
 
     async def resign(self, keys: Keys, request: ResignRequest) -> ResignResponse:
@@ -117,12 +117,12 @@ class _Observation:
         try:
             while True:
                 await self._observe_one(prefix)
-        except Failed as failed:
-            self._done(Code.UNKNOWN, failed.message)
+        except CallFailed as failed:
+            self._done(EtcdError.of(Code.UNKNOWN, failed.error.text))
         except Compacted:
-            self._done(Code.UNKNOWN, errors.COMPACTED.text)
+            self._done(EtcdError.of(Code.UNKNOWN, errors.COMPACTED.text))
         except Exception as fault:  # tell the caller that no more responses will follow
-            self._done(*faults.report(fault))
+            self._done(faults.report(fault))
 
     async def _observe_one(self, prefix: bytes) -> None:
         """Send the proclamations of one leader until its key is deleted."""
@@ -159,7 +159,7 @@ async def _proclaim(keys: Keys, leader: LeaderKey, value: bytes) -> TxnResponse:
     put = RequestOp(request_put=PutRequest(key=leader.key, value=value, lease=leader.lease))
     done = await keys.txn(TxnRequest(compare=[is_created_at(leader.key, leader.rev)], success=[put]))
     if not done.succeeded:
-        raise _failed(errors.ELECTION_NOT_LEADER)
+        raise CallFailed(errors.ELECTION_NOT_LEADER)
     return done
 
 
@@ -170,8 +170,4 @@ async def _resign(keys: Keys, leader: LeaderKey) -> TxnResponse:
 
 def _check_leader(request: Message) -> None:
     if not request.HasField("leader"):
-        raise _failed(errors.LEADER_KEY_MISSING)
-
-
-def _failed(error: EtcdError) -> Failed:
-    return Failed(error.code, error.text)
+        raise CallFailed(errors.LEADER_KEY_MISSING)

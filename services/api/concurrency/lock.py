@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from quorate.api.calls.dispatch import Route
-from quorate.api.calls.protocols import Failed
 from quorate.api.concurrency.recipes import Keys, Recipes
 from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.proto.v3lock_pb2 import LockRequest, LockResponse, UnlockRequest, UnlockResponse
 from quorate.wire import errors
+from quorate.wire.errors import CallFailed
 
 
 class Lock:
@@ -32,7 +32,7 @@ class Lock:
         await self._recipes.turn(place)
         mine = await keys.get(RangeRequest(key=place.key))
         if not mine.kvs:
-            raise Failed(errors.SESSION_EXPIRED.code, errors.SESSION_EXPIRED.text)
+            raise CallFailed(errors.SESSION_EXPIRED)
         return LockResponse(header=mine.header, key=place.key)
 
     async def unlock(self, keys: Keys, request: UnlockRequest) -> UnlockResponse:

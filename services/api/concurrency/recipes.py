@@ -19,7 +19,7 @@ from quorate.api.calls import faults
 from quorate.api.calls.dispatch import Context, Route
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import Cancel, Done, Failed, response_of
+from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import Watches
 from quorate.api.concurrency.feed import Compacted, Feed
@@ -40,7 +40,7 @@ from quorate.proto.rpc_pb2 import (
     TxnResponse,
 )
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, Code
+from quorate.wire.errors import CallFailed, Code, EtcdError
 from quorate.wire.messages import Op
 from quorate.wire.ranges import prefix_end
 from quorate.wire.watching import Form
@@ -85,7 +85,7 @@ class Keys:
 
     async def delete(self, key: bytes) -> DeleteRangeResponse:
         if not key:
-            raise Failed(errors.EMPTY_KEY.code, errors.EMPTY_KEY.text)
+            raise CallFailed(errors.EMPTY_KEY)
         request = DeleteRangeRequest(key=key)
         return DeleteRangeResponse.FromString(await self._order(Op.DELETE_RANGE, request))
 
@@ -107,12 +107,9 @@ class Keys:
         return await self._asked(lambda done: self._ring.add(lane, op, body, done, identity=self._context.identity))
 
     async def _asked(self, start: Callable[[Done], Cancel | None]) -> bytes:
-        """Identify the caller, start the call and return its answer. Raises Failed."""
-        await response_of(lambda done: self._callers.identify(self._context, lambda code, text: done(code, text, b"")))
-        try:
-            return await response_of(start)
-        except CallFailed as failed:
-            raise Failed(failed.error.code, failed.error.text) from None
+        """Identify the caller, start the call and return its answer. Raises CallFailed."""
+        await response_of(lambda done: self._callers.identify(self._context, lambda error: done(error, b"")))
+        return await response_of(start)
 
 
 class Place:
@@ -249,13 +246,13 @@ class Recipes:
                 return
             is_over = True
             if task.cancelled():
-                done(errors.STOPPED.code, errors.STOPPED.text, b"")
-            elif isinstance(failure := task.exception(), Failed):
-                done(Code.UNKNOWN, failure.message, b"")
+                done(errors.STOPPED, b"")
+            elif isinstance(failure := task.exception(), CallFailed):
+                done(EtcdError.of(Code.UNKNOWN, failure.error.text), b"")
             elif failure is not None:
-                done(*faults.report(failure), b"")
+                done(faults.report(failure), b"")
             else:
-                done(0, "", task.result())
+                done(None, task.result())
 
         def end(error: errors.EtcdError | None) -> None:
             nonlocal is_over
@@ -263,7 +260,7 @@ class Recipes:
                 is_over = True
                 task.cancel()
                 if error is not None:
-                    done(error.code, error.text, b"")
+                    done(error, b"")
 
         expires_at = float("inf") if expires_at is None else expires_at
         withdraw: Callable[[], None] = _nothing
@@ -274,13 +271,13 @@ class Recipes:
 
 
 async def _undo(taking: asyncio.Task[TxnResponse], place: Place) -> None:
-    with contextlib.suppress(Failed):  # then the key ends with its lease
+    with contextlib.suppress(CallFailed):  # then the key ends with its lease
         await taking
     await _given_back(place)
 
 
 async def _given_back(place: Place) -> None:
-    with contextlib.suppress(Failed):  # then the key ends with its lease
+    with contextlib.suppress(CallFailed):  # then the key ends with its lease
         await place.give_back()
 
 

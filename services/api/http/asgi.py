@@ -7,8 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from importlib import import_module
 from typing import Any
 
-from quorate.api.calls.protocols import Failed
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code, EtcdError
 
 Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]
@@ -28,11 +27,12 @@ class BodyTooLarge(Exception):
         self.received_bytes = received_bytes
 
 
-class BodyTooSlow(Failed):
+class BodyTooSlow(CallFailed):
     """The client began a body and did not finish it in time."""
 
     def __init__(self) -> None:
-        super().__init__(Code.DEADLINE_EXCEEDED, f"the request body did not end within {BODY_TIMEOUT_S:g} s")
+        text = f"the request body did not end within {BODY_TIMEOUT_S:g} s"
+        super().__init__(EtcdError.of(Code.DEADLINE_EXCEEDED, text))
 
 
 class Disconnected(Exception):

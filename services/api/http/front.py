@@ -16,7 +16,7 @@ from quorate.api.http.asgi import App, Disconnected, Header, Message, Receive, S
 from quorate.api.http.gateway.answers import respond_error
 from quorate.api.http.gateway.websocket import converse
 from quorate.api.http.origins import GUARDED, Guard
-from quorate.wire.errors import Code
+from quorate.wire.errors import Code, EtcdError
 
 LEGACY: Final = "/v3beta/"
 GATEWAY: Final = "/v3/"
@@ -83,7 +83,7 @@ class Front:
         send = _client(send, self._cors_headers(scope))
         with contextlib.suppress(Disconnected):
             if refusal := self._guard.refusal(scope):
-                await respond_error(send, Code.PERMISSION_DENIED, refusal)
+                await respond_error(send, EtcdError.of(Code.PERMISSION_DENIED, refusal))
             elif scope["method"] == "OPTIONS":
                 await respond(send, 200, (), b"")
             elif self._gateway is not None and path.startswith(GATEWAY):

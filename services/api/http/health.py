@@ -10,8 +10,8 @@ from typing import Final
 
 from quorate.api.calls.counters import Outcomes
 from quorate.api.calls.node_view import NodeView
-from quorate.api.calls.protocols import Failed
 from quorate.proto import rpc_pb2
+from quorate.wire.errors import CallFailed
 
 Check = Callable[[], Awaitable[str]]  # the failure; empty if the check passed
 
@@ -26,8 +26,8 @@ async def why_unhealthy(node: NodeView, exclude: Collection[str], serializable: 
         return hangs[0]
     try:
         status = await node.status()
-    except Failed as failed:
-        return f"RANGE ERROR:{failed.message}"
+    except CallFailed as failed:
+        return f"RANGE ERROR:{failed.error.text}"
     for alarm in alarms(status):
         if alarm not in exclude:
             return f"ALARM {alarm if alarm in ('NOSPACE', 'CORRUPT') else 'UNKNOWN'}"
@@ -37,8 +37,8 @@ async def why_unhealthy(node: NodeView, exclude: Collection[str], serializable: 
         return NOT_JOINED
     try:
         await node.read(serializable)
-    except Failed as failed:
-        return f"RANGE ERROR:{failed.message}"
+    except CallFailed as failed:
+        return f"RANGE ERROR:{failed.error.text}"
     return ""
 
 
@@ -77,8 +77,8 @@ class Checks:
     async def _read(self, serializable: bool) -> str:
         try:
             await self._node.read(serializable)
-        except Failed as failed:
-            return failed.message
+        except CallFailed as failed:
+            return failed.error.text
         return ""
 
     async def _data_corruption(self) -> str:
@@ -90,8 +90,8 @@ class Checks:
     async def _by_status(self, judge: Callable[[rpc_pb2.StatusResponse], str]) -> str:
         try:
             return judge(await self._node.status())
-        except Failed as failed:
-            return failed.message
+        except CallFailed as failed:
+            return failed.error.text
 
 
 async def run_checks(

@@ -17,13 +17,13 @@ from fastapi_offline import FastAPIOffline
 from starlette.exceptions import HTTPException
 
 from quorate.api.calls.node_view import NodeView
-from quorate.api.calls.protocols import Failed
 from quorate.api.http import console
 from quorate.api.http.openapi import gateway_paths, probe_paths
 from quorate.api.http.rest import problems, routing
 from quorate.api.http.rest.routes import routers
 from quorate.api.http.rest.store import Services
 from quorate.api.metrics import profiles
+from quorate.wire.errors import CallFailed
 from quorate.wire.versions import release
 
 
@@ -47,7 +47,7 @@ def make_pages(services: Services, gateway: bool = True, with_profiles: bool = F
     if with_profiles:
         pages.include_router(profiles.router())
     pages.add_exception_handler(HTTPException, _as_go_does)
-    for failure in (Failed, RequestValidationError):
+    for failure in (CallFailed, RequestValidationError):
         pages.add_exception_handler(failure, _as_a_problem)
     document = _Document(pages, gateway)
     pages.openapi = document.read  # type: ignore[method-assign]

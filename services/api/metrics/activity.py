@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from google.protobuf.wrappers_pb2 import StringValue
 
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import ClusterOp, Kind
 
 if TYPE_CHECKING:
@@ -87,8 +87,8 @@ class Sampler:
         self._schedule()
         sample, self._open = self._open, Sample()
 
-        def on_figures(code: int, _message: str, body: bytes) -> None:
-            if not code:
+        def on_figures(error: EtcdError | None, body: bytes) -> None:
+            if not error:
                 self._add_syncs(sample, json.loads(StringValue.FromString(body).value))
             self._keep(ends_at, sample)
 

@@ -12,10 +12,11 @@ from typing import Final
 from prometheus_client import Histogram
 from prometheus_client.registry import CollectorRegistry
 
-from quorate.api.calls.dispatch import Calls, Context, OpenStream, Responses, StreamDone, Unary
-from quorate.api.calls.protocols import CallStream, Cancel, Done
+from quorate.api.calls.dispatch import Calls, Context, OpenStream, Responses, Unary
+from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone
 from quorate.api.metrics.exposition import GRPC_LABELS, grpc_types
 from quorate.node import logs
+from quorate.wire.errors import EtcdError
 
 log = logs.named("timing")
 
@@ -82,9 +83,9 @@ def _timed(start: Unary, ended: Ended) -> Unary:
     def timed(body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         began = perf_counter()
 
-        def over(code: int, message: str, response: bytes) -> None:
+        def over(error: EtcdError | None, response: bytes) -> None:
             ended(perf_counter() - began, len(body), len(response))
-            done(code, message, response)
+            done(error, response)
 
         return start(body, context, over, expires_at)
 
@@ -98,9 +99,9 @@ def _judged(start: Unary, durations: Histogram, kind: str) -> Unary:
     def timed(body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         began = perf_counter()
 
-        def over(code: int, message: str, response: bytes) -> None:
-            (failed if code else good)(perf_counter() - began)
-            done(code, message, response)
+        def over(error: EtcdError | None, response: bytes) -> None:
+            (failed if error else good)(perf_counter() - began)
+            done(error, response)
 
         return start(body, context, over, expires_at)
 
@@ -111,9 +112,9 @@ def _timed_stream(open_stream: OpenStream, observe: Observe) -> OpenStream:
     def timed(context: Context, responses: Responses, done: StreamDone) -> CallStream:
         began = perf_counter()
 
-        def over(code: int, message: str) -> None:
+        def over(error: EtcdError | None) -> None:
             observe(perf_counter() - began)
-            done(code, message)
+            done(error)
 
         return open_stream(context, responses, over)
 

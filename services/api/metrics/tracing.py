@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from quorate.api.calls.dispatch import Calls, Context, Unary
 from quorate.api.calls.protocols import Cancel, Done
 from quorate.node.settings.config import Config
+from quorate.wire.errors import EtcdError
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import TracerProvider
@@ -61,12 +62,12 @@ def _traced(name: str, start: Unary, tracer: Any) -> Unary:
         if not span.is_recording():
             return start(body, context, done, expires_at)
 
-        def over(code: int, message: str, response: bytes) -> None:
-            span.set_attribute("rpc.grpc.status_code", code)
-            if code:
-                span.set_status(Status(StatusCode.ERROR, message))
+        def over(error: EtcdError | None, response: bytes) -> None:
+            span.set_attribute("rpc.grpc.status_code", int(error.code) if error else 0)
+            if error:
+                span.set_status(Status(StatusCode.ERROR, error.text))
             span.end()
-            done(code, message, response)
+            done(error, response)
 
         try:
             return start(body, context, over, expires_at)

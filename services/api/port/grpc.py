@@ -30,7 +30,7 @@ from quorate.api.http2.messages import prefix
 from quorate.api.port.plain import PlainRequests
 from quorate.node import logs
 from quorate.wire import errors
-from quorate.wire.errors import Code
+from quorate.wire.errors import EtcdError
 
 WRITE_BUFFER_BYTES: Final = 1 << 20  # of the transport; the connection is not read while more is buffered
 STREAMS_MAX: Final = 100_000  # of one worker: watches, renewals, downloads; some kilobytes each
@@ -136,8 +136,8 @@ class GrpcStream:
         self.tally.sent += 1
         self._connection.respond(self, self._connection.engine.sender.send_framed(self.stream_id, messages))
 
-    def finish(self, code: int, message: str) -> None:
-        self._connection.finish(self, code, message)
+    def finish(self, error: EtcdError | None) -> None:
+        self._connection.finish(self, error)
 
 
 class GrpcConnection(asyncio.Protocol):
@@ -230,7 +230,7 @@ class GrpcConnection(asyncio.Protocol):
         for stream in list(self._streams.values()):
             if stream.is_lasting and stream.call is not None:
                 stream.call.cancel()
-                self.finish(stream, errors.STOPPED.code, errors.STOPPED.text)
+                self.finish(stream, errors.STOPPED)
         self._flush_soon()
 
     def abort(self) -> None:
@@ -289,7 +289,7 @@ class GrpcConnection(asyncio.Protocol):
                 self._server.streams -= 1
                 call, stream.call = stream.call, None
                 if call is not None:
-                    stream.tally.finished(Code.CANCELLED)
+                    stream.tally.finished(errors.CONTEXT_CANCELED)
                     call.cancel()
             cancel = self._cancels.pop(stream_id, None)
             if cancel is not None:
@@ -313,12 +313,11 @@ class GrpcConnection(asyncio.Protocol):
         method = head.path.decode("utf-8", "replace")
         route = self._calls.streams.get(method) if method in self._offer.streams else None
         if route is None:
-            self.engine.sender.finish(stream_id, Code.UNIMPLEMENTED, self._calls.unknown_text(method))
+            self._fail(stream_id, self._calls.unknown(method))
             return
         is_going = self._server.is_draining and route.is_lasting
         if is_going or self._server.streams >= STREAMS_MAX:
-            error = errors.STOPPED if is_going else errors.TOO_MANY_REQUESTS
-            self.engine.sender.finish(stream_id, error.code, error.text)
+            self._fail(stream_id, errors.STOPPED if is_going else errors.TOO_MANY_REQUESTS)
             return
         self._server.streams += 1
         expires_at = None if head.timeout_s is None else self._loop.time() + head.timeout_s
@@ -364,16 +363,16 @@ class GrpcConnection(asyncio.Protocol):
             call.send(message)
             return
         except Exception as reason:  # any fault here affects this stream only
-            code, text = faults.outcome(reason)
+            error = faults.outcome(reason)
         call.cancel()
-        self.finish(stream, code, text)
+        self.finish(stream, error)
 
     @taking_parts
-    def _answer(self, stream_id: int, tally: Tally, code: int, message: str, body: bytes | list[memoryview]) -> None:
+    def _answer(self, stream_id: int, tally: Tally, error: EtcdError | None, body: bytes | list[memoryview]) -> None:
         """End a unary call with its answer."""
-        if code:
-            tally.finished(code)
-            self.engine.sender.finish(stream_id, code, message)
+        if error:
+            tally.finished(error)
+            self._fail(stream_id, error)
         elif isinstance(body, list):
             tally.ok += 1
             self._respond_in_parts(stream_id, body)
@@ -400,14 +399,20 @@ class GrpcConnection(asyncio.Protocol):
             stream.call.pause()
         self._flush_soon()
 
-    def finish(self, stream: GrpcStream, code: int, message: str) -> None:
+    def finish(self, stream: GrpcStream, error: EtcdError | None) -> None:
         """End a stream. Does nothing if the stream has ended."""
         if self._streams.pop(stream.stream_id, None) is not None:
             self._server.streams -= 1
             stream.call = None
-            stream.tally.finished(code)
-            self.engine.sender.finish(stream.stream_id, code, message)
+            stream.tally.finished(error)
+            if error:
+                self._fail(stream.stream_id, error)
+            else:
+                self.engine.sender.finish(stream.stream_id)
             self._flush_soon()
+
+    def _fail(self, stream_id: int, error: EtcdError) -> None:
+        self.engine.sender.finish(stream_id, error.code, error.text)
 
     def _hold(self, events: list[Event]) -> None:
         """Hold calls back until the client reads its answers. Close the connection of a client that keeps sending

@@ -21,7 +21,7 @@ from google.protobuf.message_factory import GetMessageClass
 from quorate.api.calls import faults
 from quorate.api.calls.dispatch import Context, Route, Unary
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import Cancel, Done, Failed, response_of
+from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.credentials.passwords import Passwords
 from quorate.api.v3rpc.permission import Permission
@@ -33,7 +33,7 @@ from quorate.proto.rpc_pb2 import (
     AuthUserChangePasswordRequest,
 )
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller, Credentials, Need, TokenGrant
 from quorate.wire.messages import Op
 
@@ -133,16 +133,16 @@ class Auth:
             found = await self._ask(self._ring.reads, Op.CREDENTIALS, name.encode(), expires_at)
             credentials = Credentials.unpack(found)
             if credentials.no_password:
-                raise _failed(errors.NO_PASSWORD_USER)
+                raise CallFailed(errors.NO_PASSWORD_USER)
             revision = credentials.auth_revision
             if not await self._passwords.check(name, password, credentials.password_hash, revision):
-                raise _failed(errors.AUTH_FAILED)
+                raise CallFailed(errors.AUTH_FAILED)
             token = self._signer.sign(Caller(name, revision), time.time()) if self._signer is not None else ""
             grant = TokenGrant(name, "" if token else _letters(), revision)
             try:
                 given = await self._ask(self._ring.writes, Op.AUTHENTICATE, grant.pack(), expires_at)
-            except Failed as failed:
-                if failed.message != errors.AUTH_OLD_REVISION.text:
+            except CallFailed as failed:
+                if failed.error.text != errors.AUTH_OLD_REVISION.text:
                     raise
                 continue
             return given + AuthenticateResponse(token=token).SerializeToString()
@@ -169,19 +169,13 @@ class Auth:
         if task.cancelled():
             return
         failure = task.exception()
-        if isinstance(failure, Failed):
-            done(failure.code, failure.message, b"")
-        elif isinstance(failure, CallFailed):
-            done(failure.error.code, failure.error.text, b"")
+        if isinstance(failure, CallFailed):
+            done(failure.error, b"")
         elif failure is not None:
-            done(*faults.report(failure), b"")
+            done(faults.report(failure), b"")
         else:
-            done(0, "", task.result())
+            done(None, task.result())
 
 
 def _letters() -> str:
     return "".join(secrets.choice(string.ascii_letters) for _ in range(LETTERS))
-
-
-def _failed(error: EtcdError) -> Failed:
-    return Failed(error.code, error.text)

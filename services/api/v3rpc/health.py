@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
-from quorate.api.calls.protocols import CallStream, Done
+from quorate.api.calls.dispatch import Context, Responses, Route, StreamRoute
+from quorate.api.calls.protocols import CallStream, Done, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.proto.health_pb2 import HealthCheckRequest, HealthCheckResponse, HealthListResponse
 from quorate.wire import errors
@@ -32,10 +32,10 @@ class Health:
     def check(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         if HealthCheckRequest.FromString(body).service:
             raise CallFailed(errors.HEALTH_UNKNOWN_SERVICE)
-        done(0, "", SERVING)
+        done(None, SERVING)
 
     def list(self, _body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
-        done(0, "", ALL)
+        done(None, ALL)
 
     def watch(self, context: Context, responses: Responses, done: StreamDone) -> CallStream:
         return _Watch(self._ring, responses)

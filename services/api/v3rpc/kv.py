@@ -5,16 +5,16 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamDone, StreamRoute
+from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import SMALL_PARTS, CallStream, Cancel, Done
+from quorate.api.calls.protocols import SMALL_PARTS, CallStream, Cancel, Done, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.range_stream import SMALL_PART_BYTES, RangeStream
 from quorate.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import NODE
 from quorate.wire.messages import Op
 from quorate.wire.requests import (
@@ -122,25 +122,24 @@ class KV:
         context: Context,
         done: Done,
         expires_at: float | None,
-        code: int,
-        message: str,
+        error: EtcdError | None,
         response: bytes,
     ) -> None:
         """Complete a caller's read. If users or roles changed while it was in transit, identify the caller again and
         repeat the read once. Like etcd, this checks permissions as of the time of the answer.
         """
-        if code != errors.AUTH_OLD_REVISION.code or message != errors.AUTH_OLD_REVISION.text:
-            done(code, message, response)
+        if error is None or error != errors.AUTH_OLD_REVISION:
+            done(error, response)
             return
 
-        def again(code: int, message: str) -> None:
-            if code:
-                done(code, message, b"")
+        def again(error: EtcdError | None) -> None:
+            if error:
+                done(error, b"")
                 return
             try:
                 self._ring.add(lane, op, body, done, expires_at, context.identity)
             except CallFailed as failed:
-                done(failed.error.code, failed.error.text, b"")
+                done(failed.error, b"")
 
         self._callers.identify(context, again)
 
@@ -151,20 +150,20 @@ class KV:
         return self._ring.add(self._ring.writes, Op.COMPACT, body, done, expires_at, context.identity)
 
     def _when_compacted(
-        self, revision: int, done: Done, expires_at: float | None, code: int, message: str, response: bytes
+        self, revision: int, done: Done, expires_at: float | None, error: EtcdError | None, response: bytes
     ) -> None:
         """Wait until a compaction has finished. Ordering the compaction has the usual time limit. The wait afterwards
         ends only at the client's deadline, as in etcd.
         """
-        if code:
-            done(code, message, response)
+        if error:
+            done(error, response)
             return
 
-        def compacted(code: int, message: str, _nothing: bytes) -> None:
-            done(code, message, b"" if code else response)
+        def compacted(error: EtcdError | None, _nothing: bytes) -> None:
+            done(error, b"" if error else response)
 
         try:
             body = revision.to_bytes(8, "little")
             self._ring.add(self._ring.patient, Op.COMPACTED, body, compacted, expires_at, NODE)
         except CallFailed as failed:
-            done(failed.error.code, failed.error.text, b"")
+            done(failed.error, b"")

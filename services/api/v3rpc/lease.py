@@ -11,9 +11,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
+from quorate.api.calls.dispatch import Context, Responses, Route, StreamRoute
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream, Cancel, Done
+from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import MESSAGE_PREFIX
 from quorate.api.v3rpc import lease_commands
@@ -27,7 +27,7 @@ from quorate.proto.rpc_pb2 import (
     LeaseTimeToLiveRequest,
 )
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op
 from quorate.wire.requests import LEASE_COST_BYTES
 
@@ -90,14 +90,14 @@ class Lease:
         role = self._ring.role
         request.ID = self._ids.next(role.member_id if role is not None else 0)
 
-        def granted(code: int, message: str, response: bytes) -> None:
-            if message != errors.LEASE_EXIST.text:
-                done(code, message, response)
+        def granted(error: EtcdError | None, response: bytes) -> None:
+            if error != errors.LEASE_EXIST:
+                done(error, response)
                 return
             try:
                 self._grant_any(request, context, done, expires_at)
             except CallFailed as failed:
-                done(failed.error.code, failed.error.text, b"")
+                done(failed.error, b"")
 
         body = request.SerializeToString()
         return lease_commands.order(self._ring, Op.LEASE_GRANT, body, granted, expires_at, context.identity)
@@ -178,51 +178,51 @@ class _KeepAlive:
             return
         self._responses.send_framed(messages)
         if self._is_half_closed and not self._waiting:
-            self._end(0, "")
+            self._end(None)
 
-    def refused(self, lease_ids: tuple[int, ...], code: int, message: str) -> None:
-        if message == errors.AUTH_OLD_REVISION.text and not self._is_over:  # auth was enabled in the meantime
+    def refused(self, lease_ids: tuple[int, ...], error: EtcdError) -> None:
+        if error == errors.AUTH_OLD_REVISION and not self._is_over:  # auth was enabled in the meantime
             for lease_id in lease_ids:
                 body = LeaseKeepAliveRequest(ID=lease_id).SerializeToString()
                 self._callers.identify(self._context, partial(self._renew, body, self._answered_first))
             return
         self._waiting -= len(lease_ids)
         if not self._is_over:
-            self._end(code, message)
+            self._end(error)
 
     # --- single renewals ---------------------------------------------------------------------------------------
 
-    def _renew(self, body: bytes, answered: Callable[[bytes, int, str, bytes], None], code: int, message: str) -> None:
-        if code:
-            self._answered(code, message, b"")
+    def _renew(self, body: bytes, answered: Callable[..., None], error: EtcdError | None) -> None:
+        if error:
+            self._answered(error, b"")
             return
         identity = self._context.identity
         try:
             lease_commands.order(self._ring, Op.LEASE_KEEP_ALIVE, body, partial(answered, body), None, identity)
         except CallFailed as failed:
-            self._answered(failed.error.code, failed.error.text, b"")
+            self._answered(failed.error, b"")
 
-    def _answered_first(self, body: bytes, code: int, message: str, response: bytes) -> None:
+    def _answered_first(self, body: bytes, error: EtcdError | None, response: bytes) -> None:
         """Complete a renewal. If users or roles changed while it was in transit, identify the caller again and repeat
         it once.
         """
-        if message == errors.AUTH_OLD_REVISION.text and not self._is_over:
+        if error == errors.AUTH_OLD_REVISION and not self._is_over:
             self._callers.identify(self._context, partial(self._renew, body, self._answered_again))
         else:
-            self._answered(code, message, response)
+            self._answered(error, response)
 
-    def _answered_again(self, _body: bytes, code: int, message: str, response: bytes) -> None:
-        self._answered(code, message, response)
+    def _answered_again(self, _body: bytes, error: EtcdError | None, response: bytes) -> None:
+        self._answered(error, response)
 
-    def _answered(self, code: int, message: str, response: bytes) -> None:
-        if not code:
+    def _answered(self, error: EtcdError | None, response: bytes) -> None:
+        if not error:
             self.renewed(1, MESSAGE_PREFIX.pack(0, len(response)) + response)
             return
         self._waiting -= 1
         if not self._is_over:
-            self._end(code, message)
+            self._end(error)
 
-    def _end(self, code: int, message: str) -> None:
+    def _end(self, error: EtcdError | None) -> None:
         if not self._is_over:
             self._is_over = True
-            self._done(code, message)
+            self._done(error)

@@ -17,7 +17,7 @@ from typing import Final
 from quorate.api.calls.protocols import Cancel, Done
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import ROOT, UNJUDGED, Caller
 from quorate.wire.messages import Op
 
@@ -25,7 +25,7 @@ from quorate.wire.messages import Op
 ANY_CALLER: Final = Caller(ROOT, 0).pack()
 _ALWAYS_ALIKE: Final = (b"", ROOT.encode())  # names: all releases refuse a caller without a name, and accept root
 
-Answer = tuple[int, str, bytes]
+Answer = tuple[EtcdError | None, bytes]
 
 
 def identities(op: int, identity: bytes) -> tuple[bytes, ...]:
@@ -46,7 +46,7 @@ def order(ring: Ring, op: int, body: bytes, done: Done, expires_at: float | None
     try:
         pair.cancels.append(ring.add(ring.writes, op, body, pair.with_keys, expires_at, identity))
     except CallFailed as failed:
-        pair.with_keys(failed.error.code, failed.error.text, b"")
+        pair.with_keys(failed.error, b"")
     return pair.cancel
 
 
@@ -65,15 +65,15 @@ class _Pair:
         for cancel in filter(None, self.cancels):
             cancel()
 
-    def without_keys(self, code: int, message: str, response: bytes) -> None:
-        self._has_keys = message == errors.AUTH_OLD_REVISION.text
+    def without_keys(self, error: EtcdError | None, response: bytes) -> None:
+        self._has_keys = error == errors.AUTH_OLD_REVISION
         if not self._has_keys:
-            self._done(code, message, response)
+            self._done(error, response)
         elif self._second is not None:
             self._done(*self._second)
 
-    def with_keys(self, code: int, message: str, response: bytes) -> None:
+    def with_keys(self, error: EtcdError | None, response: bytes) -> None:
         if self._has_keys:
-            self._done(code, message, response)
+            self._done(error, response)
         else:
-            self._second = code, message, response
+            self._second = error, response

@@ -7,9 +7,9 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from quorate.api.calls.dispatch import Context, Responses, Route, StreamDone, StreamRoute
+from quorate.api.calls.dispatch import Context, Responses, Route, StreamRoute
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream, Cancel, Done
+from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.permission import Permission
 from quorate.api.v3rpc.snapshot import Download
@@ -23,6 +23,7 @@ from quorate.proto.rpc_pb2 import (
     StatusResponse,
 )
 from quorate.wire import errors
+from quorate.wire.errors import EtcdError
 from quorate.wire.identity import NODE, Need
 from quorate.wire.messages import ClusterOp, Op
 
@@ -89,30 +90,31 @@ class Maintenance:
         hung = self._ring.hung
         is_open = self._ring.storage.opened and not self._callers.state.enabled
         if "storage" in hung and not is_open and context.identity != NODE:
-            done(errors.Code.UNAVAILABLE, board.complaint("storage"), b"")  # only storage can check the permission
+            # Only storage can check the permission.
+            done(EtcdError.of(errors.Code.UNAVAILABLE, board.complaint("storage")), b"")
             return
         shares: list[bytes] = []
         is_over = False
 
-        def take(code: int, message: str, share: bytes) -> None:
+        def take(error: EtcdError | None, share: bytes) -> None:
             nonlocal is_over
             if is_over:
                 return
-            if code:
+            if error:
                 is_over = True
-                done(code, message, b"")
+                done(error, b"")
                 return
             shares.append(share)
             if len(shares) == 2:
                 is_over = True
-                done(0, "", self._composed(shares))
+                done(None, self._composed(shares))
 
         if "storage" in hung:
-            take(0, "", self._without_storage())
+            take(None, self._without_storage())
         else:
             self._ring.add(self._ring.local, Op.STATUS, body, take, expires_at, context.identity)
         if "consensus" in hung:
-            take(0, "", StatusResponse(errors=[errors.NO_LEADER.text]).SerializeToString())
+            take(None, StatusResponse(errors=[errors.NO_LEADER.text]).SerializeToString())
         else:
             self._ring.call(ClusterOp.STATUS, body, take, expires_at)
 

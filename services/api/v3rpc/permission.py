@@ -29,5 +29,5 @@ class Permission:
         )
 
     async def require(self, need: Need, context: Context, expires_at: float | None) -> None:
-        """Return if the caller has permission. Raises Failed and CallFailed."""
-        await response_of(lambda done: self.ask(need, context, done, expires_at, lambda: done(0, "", b"")))
+        """Return if the caller has permission. Raises CallFailed."""
+        await response_of(lambda done: self.ask(need, context, done, expires_at, lambda: done(None, b"")))

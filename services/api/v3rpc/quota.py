@@ -11,6 +11,7 @@ from typing import Final
 from quorate.api.calls.protocols import Done
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors
+from quorate.wire.errors import EtcdError
 from quorate.wire.identity import NODE
 from quorate.wire.messages import SPACE, UNBOUNDED, Kind, Op, Part
 
@@ -33,8 +34,8 @@ class Quota:
         if not cost_bytes or cost_bytes < self._left_bytes:
             return False
 
-        def refused(_code: int, _message: str, _response: bytes) -> None:
-            done(errors.NO_SPACE.code, errors.NO_SPACE.text, b"")
+        def refused(_error: EtcdError | None, _response: bytes) -> None:
+            done(errors.NO_SPACE, b"")
 
         self._ring.add(self._ring.local, Op.OUT_OF_SPACE, cost_bytes.to_bytes(8, "little"), refused, expires_at, NODE)
         return True

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.api.calls.dispatch import Context, Responses, StreamDone
+from quorate.api.calls.dispatch import Context, Responses
 from quorate.api.calls.identities import Callers
+from quorate.api.calls.protocols import StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.proto.rpc_pb2 import RangeRequest, RangeResponse
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op
 from quorate.wire.range_chunks import RangeChunk
 from quorate.wire.requests import check_range
@@ -90,7 +91,7 @@ class RangeStream:
                 raise CallFailed(errors.NOT_SUPPORTED_FOR_LEARNER)
         except CallFailed as failed:
             self._request = RangeRequest()
-            self._ring.soon(self._end, failed.error.code, failed.error.text)
+            self._ring.soon(self._end, failed.error)
             return
         self._request = request
         self._limit = max(0, request.limit)
@@ -113,8 +114,8 @@ class RangeStream:
             self._is_waiting = False
             self._ring.soon(self._ask)
 
-    def _identified(self, code: int, message: str) -> None:
-        self._ring.soon(*((self._end, code, message) if code else (self._ask,)))
+    def _identified(self, error: EtcdError | None) -> None:
+        self._ring.soon(*((self._end, error) if error else (self._ask,)))
 
     def _ask(self) -> None:
         """Request the next part. Only the first part may need a read index, as the others are read at its revision."""
@@ -128,11 +129,11 @@ class RangeStream:
         try:
             self._ring.add(lane, op, request.SerializeToString(), then, identity=self._context.identity)
         except CallFailed as failed:
-            self._ring.soon(self._end, failed.error.code, failed.error.text)
+            self._ring.soon(self._end, failed.error)
 
-    def _answered(self, code: int, message: str, body: bytes) -> None:
-        if code:
-            self._fail(code, message)
+    def _answered(self, error: EtcdError | None, body: bytes) -> None:
+        if error:
+            self._fail(error)
             return
         request = self._request
         assert request is not None
@@ -158,36 +159,36 @@ class RangeStream:
         else:
             self._finish(part.pairs, RangeResponse(count=self._keys))
 
-    def _counted(self, code: int, message: str, body: bytes) -> None:
+    def _counted(self, error: EtcdError | None, body: bytes) -> None:
         """Handle the count of the keys behind the limit, or the answer of a request with one part."""
-        if code:
-            self._fail(code, message)
+        if error:
+            self._fail(error)
         elif self._header:
             count = self._keys + RangeResponse.FromString(body).count
             self._finish(self._last, RangeResponse(more=True, count=count))
         else:
             self._say(body)
-            self._end(0, "")
+            self._end(None)
 
     def _finish(self, pairs: bytes, end: RangeResponse) -> None:
         self._say(self._header + pairs + end.SerializeToString())
-        self._end(0, "")
+        self._end(None)
 
-    def _fail(self, code: int, message: str) -> None:
+    def _fail(self, error: EtcdError) -> None:
         """End with an error. If users or roles changed before anything was sent, identify the caller again and retry
         once.
         """
-        if message == errors.AUTH_OLD_REVISION.text and not self._is_over and not self._has_looked_again:
+        if error == errors.AUTH_OLD_REVISION and not self._is_over and not self._has_looked_again:
             self._has_looked_again = True
             self._callers.identify(self._context, self._identified)
         else:
-            self._end(code, message)
+            self._end(error)
 
     def _say(self, response: bytes) -> None:
         if not self._is_over:
             self._responses.send(b"".join((FIELD, varint(len(response)), response)))
 
-    def _end(self, code: int, message: str) -> None:
+    def _end(self, error: EtcdError | None) -> None:
         if not self._is_over:
             self._is_over = True
-            self._done(code, message)
+            self._done(error)

@@ -14,7 +14,7 @@ from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import MESSAGE_PREFIX
 from quorate.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op
 
 TOGETHER_MAX: Final = 4096  # renewals in one command; they take storage about a millisecond
@@ -29,7 +29,7 @@ class Stream(Protocol):
     def renewed(self, count: int, messages: bytes) -> None:
         """Deliver the answers to its next `count` renewals, in their order and in gRPC framing."""
 
-    def refused(self, lease_ids: tuple[int, ...], code: int, message: str) -> None:
+    def refused(self, lease_ids: tuple[int, ...], error: EtcdError) -> None:
         """Report that the renewals of these leases failed."""
 
 
@@ -83,17 +83,17 @@ class Renewals:
             return
         self._batch = Batch()
 
-        def done(code: int, message: str, response: bytes) -> None:
+        def done(error: EtcdError | None, response: bytes) -> None:
             self._waiting -= len(batch.ids)
-            if code:
-                _refuse(batch, code, message)
+            if error:
+                _refuse(batch, error)
             else:
                 _answer(batch, response)
 
         try:
             self._ring.add(self._ring.writes, Op.LEASE_RENEW, pack(f"<{len(batch.ids)}q", *batch.ids), done)
         except CallFailed as failed:
-            done(failed.error.code, failed.error.text, b"")
+            done(failed.error, b"")
 
     def _learn(self, body: bytes) -> tuple[int, bytes]:
         lease_id = LeaseKeepAliveRequest.FromString(body).ID
@@ -147,8 +147,8 @@ def _answer_each(batch: Batch, header: bytes, ttls: tuple[int, ...]) -> None:
         at += of_stream
 
 
-def _refuse(batch: Batch, code: int, message: str) -> None:
+def _refuse(batch: Batch, error: EtcdError) -> None:
     at = 0
     for stream, count in zip(batch.streams, batch.counts, strict=True):
-        stream.refused(tuple(batch.ids[at : at + count]), code, message)
+        stream.refused(tuple(batch.ids[at : at + count]), error)
         at += count

@@ -15,14 +15,15 @@ from contextlib import suppress
 from itertools import count
 from typing import Final
 
-from quorate.api.calls.dispatch import Context, Responses, StreamDone
+from quorate.api.calls.dispatch import Context, Responses
 from quorate.api.calls.identities import Callers
+from quorate.api.calls.protocols import StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.node import logs
 from quorate.proto.rpc_pb2 import MemberListRequest, SnapshotRequest, SnapshotResponse
 from quorate.wire import errors
 from quorate.wire.backups import DIGEST_BYTES, SIZE, STORAGE_VERSION, pack_order
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import ClusterOp, Op
 from quorate.wire.varints import varint
 
@@ -80,28 +81,28 @@ class Download:
 
     # --- requests ---
 
-    def _ask_members(self, code: int, message: str) -> None:
+    def _ask_members(self, error: EtcdError | None) -> None:
         """Request the member list, which becomes part of the file. This works without a quorum."""
-        if code:
-            self._ring.soon(self._end, code, message)
+        if error:
+            self._ring.soon(self._end, error)
             return
         try:
             self._ring.call(ClusterOp.MEMBER_LIST, MemberListRequest().SerializeToString(), self._ask_storage)
         except CallFailed as failed:
-            self._ring.soon(self._end, failed.error.code, failed.error.text)
+            self._ring.soon(self._end, failed.error)
 
-    def _ask_storage(self, code: int, message: str, members: bytes) -> None:
+    def _ask_storage(self, error: EtcdError | None, members: bytes) -> None:
         if self._is_over:
             return
-        if code:
-            self._end(code, message)
+        if error:
+            self._end(error)
             return
         try:
             self._listen()
             order = pack_order(self._path, members)
             self._ring.add(self._ring.patient, Op.SNAPSHOT, order, self._answered, identity=self._context.identity)
         except CallFailed as failed:
-            self._end(failed.error.code, failed.error.text)
+            self._end(failed.error)
 
     def _listen(self) -> None:
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
@@ -109,16 +110,17 @@ class Download:
         self._listener.listen(1)
         self._loop.add_reader(self._listener.fileno(), self._accept)
 
-    def _answered(self, code: int, message: str, reason: bytes) -> None:
+    def _answered(self, error: EtcdError | None, reason: bytes) -> None:
         """Storage has started the backup or reports why it could not. After a restart of storage the request is
         repeated; if the stream exists by then, the answer is ignored.
         """
         if self._listener is None:
             return
-        if code:
-            self._end(code, message)
+        if error:
+            self._end(error)
         elif reason:
-            self._end(errors.Code.INTERNAL, f"quorate: no backup could be begun: {reason.decode(errors='replace')}")
+            text = f"quorate: no backup could be begun: {reason.decode(errors='replace')}"
+            self._end(EtcdError.of(errors.Code.INTERNAL, text))
 
     # --- forwarding ---
 
@@ -143,7 +145,7 @@ class Download:
         except ConnectionError:
             data = b""
         if not data:
-            self._end(errors.Code.INTERNAL, CUT_SHORT)
+            self._end(EtcdError.of(errors.Code.INTERNAL, CUT_SHORT))
         elif len(self._head) < SIZE.size:
             self._head += data
             if len(self._head) == SIZE.size:
@@ -157,7 +159,7 @@ class Download:
             if len(self._digest) == DIGEST_BYTES:
                 self._say(self._digest)
                 log.info("successfully sent database snapshot to client", total_bytes=SIZE.unpack(self._head)[0])
-                self._end(0, "")
+                self._end(None)
 
     def _say(self, blob: bytes) -> None:
         """Send a SnapshotResponse. It is encoded by hand, as a message object would copy the blob twice more."""
@@ -165,11 +167,11 @@ class Download:
         remaining = b"\x10" + varint(self._remaining_bytes) if self._remaining_bytes else b""
         self._responses.send(b"".join((remaining, b"\x1a", varint(len(blob)), blob, _VERSION_FIELD)))
 
-    def _end(self, code: int, message: str) -> None:
+    def _end(self, error: EtcdError | None) -> None:
         self._close()
         if not self._is_over:
             self._is_over = True
-            self._done(code, message)
+            self._done(error)
 
     def _close(self) -> None:
         self._close_listener()

@@ -8,15 +8,15 @@ from functools import partial
 from random import Random
 from typing import Final
 
-from quorate.api.calls.dispatch import CallLimits, Context, Responses, StreamDone, StreamRoute
+from quorate.api.calls.dispatch import CallLimits, Context, Responses, StreamRoute
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream
+from quorate.api.calls.protocols import CallStream, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import Watches
 from quorate.api.v3rpc.watch_stream import Answered, Stream
 from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, Code
+from quorate.wire.errors import CallFailed, Code, EtcdError
 from quorate.wire.messages import Op
 
 ASKED_MAX: Final = 4_096  # unanswered questions of all streams; a fifth of the ring's limit
@@ -81,22 +81,22 @@ class Watch:
         """
         question = RangeRequest(key=key, range_end=range_end, serializable=True, count_only=True)
 
-        def done(code: int, message: str, body: bytes) -> None:
-            if code == 0:
+        def done(error: EtcdError | None, body: bytes) -> None:
+            if error is None:
                 answered("", body[: 2 + body[1]])
-            elif code in (Code.UNAVAILABLE, Code.RESOURCE_EXHAUSTED) or (
-                message == errors.AUTH_OLD_REVISION.text and context.epoch != self._callers.epoch
+            elif error.code in (Code.UNAVAILABLE, Code.RESOURCE_EXHAUSTED) or (
+                error == errors.AUTH_OLD_REVISION and context.epoch != self._callers.epoch
             ):
                 again()
             else:
-                answered(f"rpc error: code = {Code(code).go_name} desc = {message}", b"")
+                answered(error.go_text, b"")
 
         def again() -> None:
             self._ring.at(self._ring.now() + ASK_AGAIN_S, self._put, context, key, range_end, answered)
 
-        def identified(code: int, message: str) -> None:
-            if code:
-                self._ring.soon(done, code, message, b"")
+        def identified(error: EtcdError | None) -> None:
+            if error:
+                self._ring.soon(done, error, b"")
                 return
             body = question.SerializeToString()
             try:

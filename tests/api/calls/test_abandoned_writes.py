@@ -17,7 +17,7 @@ from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2 as election
 from quorate.proto import v3lock_pb2 as lock
 from quorate.wire import messages
-from quorate.wire.errors import Code
+from quorate.wire.errors import Code, EtcdError
 from quorate.wire.messages import Op, Part
 from quorate.wire.sockets import Address, Endpoint
 from tests.api.worker import run, worker
@@ -100,9 +100,9 @@ def add_puts(ring: Ring, fates: tuple[str, ...], outcomes: dict[bytes, int]) -> 
         body = rpc.PutRequest(key=b"k", value=value).SerializeToString()
         expires_at = {"late": ring.now() + 0.06, "patient": ring.now() + 60}.get(fate)
 
-        def done(code: int, _text: str, _answer: bytes, value: bytes = value) -> None:
+        def done(error: EtcdError | None, _answer: bytes, value: bytes = value) -> None:
             assert value not in outcomes
-            outcomes[value] = code
+            outcomes[value] = error.code if error else Code.OK
 
         cancel = ring.add(ring.writes, Op.PUT, body, done, expires_at)
         if fate == "cancelled":

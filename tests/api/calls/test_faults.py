@@ -17,10 +17,11 @@ from quorate.api.v3rpc import kv
 from quorate.api.v3rpc.snapshot import Download
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
+from quorate.wire.errors import EtcdError
 from quorate.wire.messages import Kind, Op, Part
 from tests.api.worker import TIMEOUT_S, Worker, failure, get, put, run, unary, worker
 
-FAULT = (errors.INTERNAL_FAULT.code, errors.INTERNAL_FAULT.text)
+FAULT = errors.INTERNAL_FAULT
 DETAIL = "nobody thought of this"
 
 
@@ -77,7 +78,7 @@ def test_a_bug_fails_one_call_and_is_logged(
             await put(channel, b"before", b"v")
             with monkeypatch.context() as broken:
                 broken.setattr(target, name, substitute)
-                assert await failure(call(channel)) == FAULT
+                assert await failure(call(channel)) == (FAULT.code, FAULT.text)
             await put(channel, b"after", b"v")
             assert (await get(channel, b"before")).kvs
 
@@ -91,14 +92,14 @@ def test_a_stream_that_cannot_be_opened_is_ended(caplog: pytest.LogCaptureFixtur
         async with worker() as door, door.channel() as channel:
             method = "/grpc.health.v1.Health/Watch"
             door.calls.streams[method] = StreamRoute(breaks)
-            assert await failure(streamed(channel, method, rpc_pb2.SnapshotRequest())) == FAULT
+            assert await failure(streamed(channel, method, rpc_pb2.SnapshotRequest())) == (FAULT.code, FAULT.text)
             await put(channel, b"after", b"v")
 
     run(scenario)
     assert len(told(caplog)) == 1
 
 
-def asked(door: Worker, done: Callable[[int, str, bytes], None]) -> None:
+def asked(door: Worker, done: Callable[[EtcdError | None, bytes], None]) -> None:
     request = rpc_pb2.RangeRequest(key=b"k").SerializeToString()
     door.ring.add(door.ring.local, Op.RANGE, request, done)
 
@@ -108,16 +109,16 @@ def test_a_failing_callback_does_not_affect_other_answers(caplog: pytest.LogCapt
         async with worker() as door:
             outcomes: list[tuple[int, str]] = []
 
-            def fails(code: int, message: str, _response: bytes) -> None:
-                outcomes.append((code, message))
-                if not code:
+            def fails(error: EtcdError | None, _response: bytes) -> None:
+                outcomes.append(error)
+                if not error:
                     raise RuntimeError(DETAIL)
 
-            asked(door, lambda code, message, _: outcomes.append((code, message)))
+            asked(door, lambda error, _: outcomes.append(error))
             asked(door, fails)
-            asked(door, lambda code, message, _: outcomes.append((code, message)))
+            asked(door, lambda error, _: outcomes.append(error))
             await until(lambda: len(outcomes) == 4)
-            assert outcomes == [(0, ""), (0, ""), FAULT, (0, "")]
+            assert outcomes == [None, None, FAULT, None]
             assert door.fake.chunks == [3]
             assert door.ring.waiting == 0
 

@@ -15,6 +15,7 @@ from quorate.wire.identity import UNJUDGED, Caller
 from quorate.wire.messages import Kind, Op
 from tests.api.worker import Worker, failure, get, put, run, worker
 
+INVALID = (errors.INVALID_AUTH_TOKEN.code, errors.INVALID_AUTH_TOKEN.text)
 GOOD = (("token", "abc.7"),)
 BEARER = (("authorization", "Bearer abc.7"),)
 
@@ -59,7 +60,7 @@ def test_a_bad_token_fails_the_call_and_nothing_is_ordered() -> None:
             await guarded(door)
             for token in ("nonsense", "xyz.9", ""):
                 refused = await failure(put(channel, b"k", b"v", metadata=(("token", token),)))
-                assert refused == (16, "etcdserver: invalid auth token")
+                assert refused == INVALID
             assert not any(op == Op.PUT for _, op in door.fake.seen)
 
     run(scenario)
@@ -99,7 +100,7 @@ def test_a_change_of_users_clears_the_cache_of_identities() -> None:
             del door.fake.tokens["abc.7"]
             door.fake.say_auth(True, 6)
             await until(lambda: door.calls.callers.state.revision == 6)
-            assert await failure(put(channel, b"k", b"v", metadata=GOOD)) == (16, "etcdserver: invalid auth token")
+            assert await failure(put(channel, b"k", b"v", metadata=GOOD)) == INVALID
 
     run(scenario)
 
@@ -128,9 +129,9 @@ def test_tokens_are_ignored_while_auth_is_off() -> None:
     run(scenario)
 
 
-async def identify(callers: Callers, context: Context) -> tuple[int, str]:
-    answer: asyncio.Future[tuple[int, str]] = asyncio.get_running_loop().create_future()
-    callers.identify(context, lambda code, message: answer.set_result((code, message)))
+async def identify(callers: Callers, context: Context) -> errors.EtcdError | None:
+    answer: asyncio.Future[errors.EtcdError | None] = asyncio.get_running_loop().create_future()
+    callers.identify(context, lambda error: answer.set_result(error))
     return await answer
 
 
@@ -162,7 +163,7 @@ def test_a_token_in_use_is_refreshed_and_one_at_rest_is_forgotten(monkeypatch: p
             await guarded_callers(door, callers)
             timers = Timers(door, monkeypatch)
             context = Context({"token": "abc.7"})
-            assert await identify(callers, context) == (0, "")
+            assert await identify(callers, context) is None
             assert 0 < timers.end() <= 10.0, "an eighth"
             await until(lambda: asked(door) == 2)
             assert callers.recognize(Context({"token": "abc.7"})), "it is known and now in use again"
@@ -171,7 +172,7 @@ def test_a_token_in_use_is_refreshed_and_one_at_rest_is_forgotten(monkeypatch: p
             timers.end()
             assert not timers.due
             assert not callers.recognize(context)
-            assert await identify(callers, context) == (0, "")
+            assert await identify(callers, context) is None
             assert asked(door) == 4
 
     run(scenario)
@@ -189,7 +190,7 @@ def test_a_cached_token_is_rejected_soon_after_its_end(monkeypatch: pytest.Monke
             known = callers.epoch
             timers.end()
             await until(lambda: callers.epoch == known + 2)  # the elapsed time, and the refusal
-            assert await identify(callers, context) == (16, "etcdserver: invalid auth token")
+            assert await identify(callers, context) == errors.INVALID_AUTH_TOKEN
 
     run(scenario)
 
@@ -220,10 +221,10 @@ def test_a_jwt_is_verified_here_once_and_keeps_the_revision_of_its_login() -> No
             callers = Callers(door.ring, verifier)
             await guarded_callers(door, callers)
             for context in (Context({"token": "jwt"}), Context({"authorization": "Bearer jwt"})):
-                assert await identify(callers, context) == (0, "")
+                assert await identify(callers, context) is None
                 assert context.identity == Caller("alice", 3).pack()
             assert (1, 0) == (verifier.asked, asked(door))
-            assert (await identify(callers, Context({"token": "x"})))[0] == errors.Code.UNAUTHENTICATED
+            assert (await identify(callers, Context({"token": "x"}))).code == errors.Code.UNAUTHENTICATED
 
     run(scenario)
 
@@ -233,7 +234,7 @@ def test_a_certificate_names_a_caller_without_a_token() -> None:
         async with worker() as door:
             await guarded(door)
             context = Context({}, common_name="carol")
-            assert await identify(door.calls.callers, context) == (0, "")
+            assert await identify(door.calls.callers, context) is None
             assert context.identity == Caller("carol", 5).pack()
 
     run(scenario)
@@ -244,7 +245,7 @@ def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
         async with worker() as door:
             await guarded(door)
             context = Context({"grpcgateway-accept": "*/*"}, common_name="root")
-            assert await identify(door.calls.callers, context) == (0, "")
+            assert await identify(door.calls.callers, context) is None
             assert context.identity == b""
 
     run(scenario)
@@ -260,7 +261,7 @@ def test_a_certificate_does_not_replace_an_invalid_token(name: str, token: str, 
             await guarded_callers(door, callers)
             for _ in range(2):
                 answer = await identify(callers, Context({name: token}, common_name="root"))
-                assert answer == (16, "etcdserver: invalid auth token")
+                assert answer == errors.INVALID_AUTH_TOKEN
 
     run(scenario)
 

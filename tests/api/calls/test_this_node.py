@@ -7,9 +7,9 @@ import pytest
 
 from harness.deadlines import until
 from harness.fakes.ring import LEADER
-from quorate.api.calls.protocols import Failed
 from quorate.api.calls.this_node import Fellows, ThisNode
 from quorate.wire import errors
+from quorate.wire.errors import CallFailed
 from tests.api.worker import Worker, run, worker
 
 
@@ -33,7 +33,7 @@ def test_a_read_is_answered_and_its_error_raised() -> None:
             for serializable in (True, False):
                 await member.read(serializable)
             door.fake.read_error = errors.CORRUPT
-            with pytest.raises(Failed, match="corrupt cluster"):
+            with pytest.raises(CallFailed, match="corrupt cluster"):
                 await member.read(serializable=True)
 
     run(scenario)

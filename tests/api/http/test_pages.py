@@ -14,6 +14,7 @@ from quorate.api.http.gateway.routes import ROUTES
 from quorate.api.http.openapi.examples import REQUESTS, RESPONSES
 from quorate.api.metrics import page
 from quorate.api.metrics.exposition import CallMetrics, Metrics
+from quorate.wire import errors
 from quorate.wire.versions import ETCD_VERSION
 from tests.api.conftest import Pages
 
@@ -61,8 +62,8 @@ def test_grpc_counters_exist_before_the_first_call(pages: Pages) -> None:
 def test_calls_and_health_checks_are_counted(pages: Pages) -> None:
     put = pages.tallies["/etcdserverpb.KV/Put"] = Tally()
     put.started += 1
-    put.finished(0)
-    put.finished(14)
+    put.finished(None)
+    put.finished(errors.NO_LEADER)
     pages.get("/health")
     pages.get("/livez")
     text = pages.get("/metrics").text

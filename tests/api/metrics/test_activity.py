@@ -24,7 +24,7 @@ class Worker:
         self._close = close
 
     def _call(self, _op, _body, done, _expires_at) -> None:
-        done(0, "", StringValue(value=json.dumps(self.syncs)).SerializeToString())
+        done(None, StringValue(value=json.dumps(self.syncs)).SerializeToString())
 
     def finish(self, kind: Kind, requests: int, waited_s: float) -> None:
         chunk = Waiting(kind, 1, 100.0 - waited_s)

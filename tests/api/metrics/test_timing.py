@@ -9,21 +9,22 @@ from prometheus_client import CollectorRegistry
 from harness.nodes.cluster import quorate_cluster
 from quorate.api.calls.dispatch import NO_CONTEXT, Calls, Route, StreamRoute
 from quorate.api.metrics import timing
+from quorate.wire import errors
 
 PUT = "/etcdserverpb.KV/Put"
 WATCH = "/etcdserverpb.Watch/Watch"
 
 
-def answering(code: int) -> Route:
+def answering(error: errors.EtcdError | None) -> Route:
     def start(body: bytes, context: object, done: Any, expires_at: float | None) -> None:
-        done(code, "", b"answer")
+        done(error, b"answer")
 
     return Route(start, serves_learner=True)
 
 
-def calls(code: int = 0) -> Calls:
+def calls(error: errors.EtcdError | None = None) -> Calls:
     stream = StreamRoute(lambda _context, _responses, done: done)  # type: ignore[arg-type,return-value]
-    return cast(Calls, SimpleNamespace(routes={PUT: answering(code)}, streams={WATCH: stream}))
+    return cast(Calls, SimpleNamespace(routes={PUT: answering(error)}, streams={WATCH: stream}))
 
 
 def count(registry: CollectorRegistry, kind: str, service: str, method: str) -> float | None:
@@ -31,13 +32,13 @@ def count(registry: CollectorRegistry, kind: str, service: str, method: str) -> 
     return registry.get_sample_value("grpc_server_handling_seconds_count", labels)
 
 
-@pytest.mark.parametrize("code", [0, 3])
-def test_each_end_of_a_call_is_counted_and_passed_on(code: int) -> None:
-    made, registry = calls(code), CollectorRegistry()
+@pytest.mark.parametrize("error", [None, errors.EMPTY_KEY])
+def test_each_end_of_a_call_is_counted_and_passed_on(error: errors.EtcdError | None) -> None:
+    made, registry = calls(error), CollectorRegistry()
     timing.add_histograms(made, registry)
-    ends: list[tuple[int, str, bytes]] = []
+    ends = []
     made.routes[PUT].start(b"", NO_CONTEXT, lambda *end: ends.append(end), None)
-    assert ends == [(code, "", b"answer")]
+    assert ends == [(error, b"answer")]
     assert count(registry, "unary", "etcdserverpb.KV", "Put") == 1
     assert made.routes[PUT].serves_learner
 
@@ -47,7 +48,7 @@ def test_a_stream_is_counted_when_it_ends() -> None:
     timing.add_histograms(made, registry)
     done = cast(Any, made.streams[WATCH].open(NO_CONTEXT, cast(Any, None), lambda *_: None))
     assert count(registry, "bidi_stream", "etcdserverpb.Watch", "Watch") == 0
-    done(0, "")
+    done(None)
     assert count(registry, "bidi_stream", "etcdserverpb.Watch", "Watch") == 1
 
 

@@ -139,7 +139,7 @@ def test_calls_have_the_common_name_of_the_clients_certificate(
 
     def who(body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         names.append(context.common_name)
-        done(0, "", b"")
+        done(None, b"")
 
     async def scenario() -> None:
         cert, key, _ = authority.files("alice", Subject("alice"), Purpose.CLIENT)

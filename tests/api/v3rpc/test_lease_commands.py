@@ -13,10 +13,10 @@ from quorate.wire.messages import COMMANDS_MAX, Op, commands_of
 from tests.api.worker import run, worker
 
 ALICE = Caller("alice", 5).pack()
-HAS_KEYS = (errors.AUTH_OLD_REVISION.code, errors.AUTH_OLD_REVISION.text, b"")
-DENIED = (errors.PERMISSION_DENIED.code, errors.PERMISSION_DENIED.text, b"")
-NOT_FOUND = (errors.LEASE_NOT_FOUND.code, errors.LEASE_NOT_FOUND.text, b"")
-DONE = (0, "", b"response")
+HAS_KEYS = (errors.AUTH_OLD_REVISION, b"")
+DENIED = (errors.PERMISSION_DENIED, b"")
+NOT_FOUND = (errors.LEASE_NOT_FOUND, b"")
+DONE = (None, b"response")
 
 
 @pytest.mark.parametrize("identity", [b"", UNJUDGED, Caller("root", 5).pack()])

@@ -48,8 +48,8 @@ def test_a_write_beyond_the_quota_is_rejected_after_the_alarm() -> None:
     assert (1000).to_bytes(8, "little") == body
     assert [] == told
     assert callable(raised)
-    raised(errors.TIMEOUT.code, errors.TIMEOUT.text, b"")
-    assert [(errors.NO_SPACE.code, errors.NO_SPACE.text, b"")] == told
+    raised(errors.TIMEOUT, b"")
+    assert [(errors.NO_SPACE, b"")] == told
 
 
 @pytest.mark.parametrize(

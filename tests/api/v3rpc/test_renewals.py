@@ -15,7 +15,7 @@ from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.renewals import TOGETHER_MAX, WAITING_MAX, Renewals
 from quorate.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op
 
 HEADER = LeaseKeepAliveResponse(header=ResponseHeader(member_id=3, revision=9)).SerializeToString()
@@ -48,7 +48,7 @@ class FakeRing:
 
     def answer(self) -> None:
         for ids, done in self.commands:
-            done(0, "", HEADER + pack(f"<{len(ids)}q", *(TTLS.get(lease_id, 0) for lease_id in ids)))
+            done(None, HEADER + pack(f"<{len(ids)}q", *(TTLS.get(lease_id, 0) for lease_id in ids)))
         self.commands.clear()
 
 
@@ -67,8 +67,8 @@ class FakeStream:
             position = end
         assert position == len(messages)
 
-    def refused(self, lease_ids: tuple[int, ...], _code: int, message: str) -> None:
-        self.refusals.append((lease_ids, message))
+    def refused(self, lease_ids: tuple[int, ...], error: EtcdError) -> None:
+        self.refusals.append((lease_ids, error.text))
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from quorate.api.calls.protocols import Cancel
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.kv_pb2 import KeyValue
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op
 
 if TYPE_CHECKING:
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from harness.simulation.whole.plan import Visitor
 
 SPARSE_BYTES = 1536  # three sectors
-OK = 0
-LOST = -1  # the connection ended, or the client gave up
-WITHOUT_EFFECT = UNAUTHORIZED | {errors.TOO_MANY_REQUESTS.text}
+GAVE_UP = EtcdError.of(errors.Code.CANCELLED, "gave up")
+LOST = EtcdError.of(errors.Code.UNAVAILABLE, "connection lost")
+WITHOUT_EFFECT = UNAUTHORIZED | {errors.TOO_MANY_REQUESTS}
 
-Answered = Callable[[int, str, bytes], None]
+Answered = Callable[[EtcdError | None, bytes], None]
 
 
 class Histories:
@@ -112,7 +112,7 @@ class Client:
         return b"key/%02d" % self.rng.randrange(self.cluster.plan.keys)
 
     def call(self, op: Op, request: bytes, answered: Answered, lane: str = "writes") -> None:
-        """Make a call. `answered(code, text, body)` runs once, with LOST if no answer came.
+        """Make a call. `answered(error, body)` runs once, with GAVE_UP or LOST if no answer came.
 
         Every other call has a deadline; the rest are cancelled when the client's patience ends.
         """
@@ -123,22 +123,22 @@ class Client:
         has_deadline = self.calls % 2 == 0
         cancels: list[Cancel | None] = []
 
-        def done(code: int, text: str, body: bytes) -> None:
+        def done(error: EtcdError | None, body: bytes) -> None:
             nonlocal is_done
             if not is_done:
                 is_done = True
                 self.histories.open_calls -= 1
                 api.on_end.pop(self.number, None)
-                if code == OK:
+                if error is None:
                     self.histories.answered += 1
                 else:
                     if self.person is not None:
-                        self.person.refused(text)
-                    self.histories.failed[text] = self.histories.failed.get(text, 0) + 1
+                        self.person.refused(error)
+                    self.histories.failed[error.text] = self.histories.failed.get(error.text, 0) + 1
                     if self.rng.random() < 0.5:
                         self.move()
                 self.world.process, before = None, self.world.process
-                answered(code, text, body)
+                answered(error, body)
                 self.world.process = before
 
         def ask() -> None:
@@ -146,17 +146,17 @@ class Client:
             assert ring is not None
             expires_at = ring.now() + patience / SECOND if has_deadline else None
 
-            def send(code: int, text: str, identity: bytes) -> None:
-                if code or is_done:
-                    done(code, text, b"")
+            def send(error: EtcdError | None, identity: bytes) -> None:
+                if error or is_done:
+                    done(error, b"")
                     return
                 try:
                     cancels.append(ring.add(getattr(ring, lane), op, request, done, expires_at, identity))
                 except CallFailed as failure:
-                    done(failure.error.code, failure.error.text, b"")
+                    done(failure.error, b"")
 
             if self.person is None:
-                send(OK, "", b"")
+                send(None, b"")
             else:
                 self.person.enter(api, send)
 
@@ -167,18 +167,18 @@ class Client:
         def give_up() -> None:
             if not is_done:
                 api.process.at(self.world.now, cancel)
-                done(LOST, "gave up", b"")
+                done(GAVE_UP, b"")
 
         patience = self.rng.choice(self.PATIENCE)
-        api.on_end[self.number] = lambda: done(LOST, "connection lost", b"")
+        api.on_end[self.number] = lambda: done(LOST, b"")
         api.process.at(self.world.now, ask)
         self.world.after(patience + 5 * SECOND * has_deadline, give_up)
 
 
-def fate_of(code: int, text: str) -> Fate:
-    if code == OK:
+def fate_of(error: EtcdError | None) -> Fate:
+    if error is None:
         return Fate.DONE
-    return Fate.REFUSED if text in WITHOUT_EFFECT else Fate.UNKNOWN
+    return Fate.REFUSED if error in WITHOUT_EFFECT else Fate.UNKNOWN
 
 
 class Keys(Client):
@@ -198,8 +198,8 @@ class Keys(Client):
         expected = self._known.get(key, 0)
         node, connection, invoked = self.node, self.connection, self.world.now
 
-        def answered(code: int, text: str, body: bytes) -> None:
-            fate = fate_of(code, text)
+        def answered(error: EtcdError | None, body: bytes) -> None:
+            fate = fate_of(error)
             at = (connection, kind, key, value, expected, invoked, self.world.now, fate)
             if fate is Fate.DONE:
                 revision, succeeded, pair = read_answer(kind, body)
@@ -324,8 +324,8 @@ class Transactions(Client):
             self.histories.leased.update(key for key, _ in writes)
         connection, invoked = self.connection, self.world.now
 
-        def answered(code: int, text: str, body: bytes) -> None:
-            fate = fate_of(code, text)
+        def answered(error: EtcdError | None, body: bytes) -> None:
+            fate = fate_of(error)
             txn = Txn(connection, compares, writes, reads, invoked, self.world.now, fate)
             if fate is Fate.DONE:
                 answer = rpc.TxnResponse.FromString(body)
@@ -353,8 +353,8 @@ class Leases(Transactions):
         invoked = self.world.now
         grants: list[Renewal] = []
 
-        def granted(code: int, _text: str, body: bytes) -> None:
-            if code != OK:
+        def granted(error: EtcdError | None, body: bytes) -> None:
+            if error is not None:
                 self._next()
                 return
             grants.append(renewal(invoked, self.world.now, rpc.LeaseGrantResponse.FromString(body).TTL))
@@ -390,10 +390,10 @@ class Leases(Transactions):
             return
         invoked = self.world.now
 
-        def answered(code: int, _text: str, body: bytes) -> None:
+        def answered(error: EtcdError | None, body: bytes) -> None:
             kept = leasing
             ttl = 0
-            if code == OK:
+            if error is None:
                 is_named = self.person is not None
                 ttl = rpc.LeaseKeepAliveResponse.FromString(body).TTL if is_named else ttl_of(body)
             if ttl > 0:
@@ -409,8 +409,8 @@ class Leases(Transactions):
     def _revoke(self, leasing: Leasing) -> None:
         invoked = self.world.now
 
-        def answered(code: int, text: str, _body: bytes) -> None:
-            self._finish(leasing._replace(revoked=fate_of(code, text), revoke_invoked_ns=invoked * 1000))
+        def answered(error: EtcdError | None, _body: bytes) -> None:
+            self._finish(leasing._replace(revoked=fate_of(error), revoke_invoked_ns=invoked * 1000))
 
         request = rpc.LeaseRevokeRequest(ID=leasing.lease).SerializeToString()
         self.call(Op.LEASE_REVOKE, request, answered)
@@ -431,8 +431,8 @@ class Locks(Transactions):
     def act(self) -> None:
         lock, lease_id = b"lock/%d/" % self.rng.randrange(2), self.rng.getrandbits(62) + 1
 
-        def granted(code: int, _text: str, _body: bytes) -> None:
-            if code == OK:
+        def granted(error: EtcdError | None, _body: bytes) -> None:
+            if error is None:
                 self.transact(((lock + b"held", 0),), ((lock + b"held", self.value()),), (), taken, lease_id)
             else:
                 self._next()
@@ -468,4 +468,4 @@ class Locks(Transactions):
             self._next()
             return
         request = rpc.LeaseRevokeRequest(ID=lease_id).SerializeToString()
-        self.call(Op.LEASE_REVOKE, request, lambda _code, _text, _body: self._next())
+        self.call(Op.LEASE_REVOKE, request, lambda _error, _body: self._next())

@@ -6,11 +6,11 @@ from contextlib import suppress
 
 from harness.checking.abandoned import CONFIRM_S, Abandoned
 from harness.checking.history import Fate, Kind, Operation
-from harness.simulation.whole.clients.callers import OK, Keys
+from harness.simulation.whole.clients.callers import Keys
 from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.system.world import SECOND
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import ClusterOp
 
 
@@ -25,8 +25,8 @@ class Impatient(Keys):
             self._ask_term(node, operation.value, 2)
 
     def _ask_term(self, node: SimNode, value: bytes, times: int) -> None:
-        def answered(code: int, _text: str, body: bytes) -> None:
-            if code != OK:
+        def answered(error: EtcdError | None, body: bytes) -> None:
+            if error is not None:
                 return
             if times > 1:
                 self.world.after(int(CONFIRM_S * SECOND), self._ask_term, node, value, times - 1)

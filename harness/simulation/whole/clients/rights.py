@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from harness.checking.history import Fate, Kind, Operation
 from harness.checking.rights import NEVER, Grant, Visit
-from harness.simulation.whole.clients.callers import OK, Client, Histories
+from harness.simulation.whole.clients.callers import Client, Histories
 from harness.simulation.whole.clients.users import (
     GUEST,
     PASSWORD,
@@ -27,6 +27,7 @@ from harness.simulation.whole.system.world import MS, SECOND
 from quorate.proto import auth_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
+from quorate.wire.errors import EtcdError
 from quorate.wire.messages import Op
 
 if TYPE_CHECKING:
@@ -38,15 +39,14 @@ NOBODYS: Final = b"nobody/"
 CURRENT: Final = 0.7  # share of a guest's calls that use the latest right
 # Errors that mean that an earlier attempt without an answer succeeded.
 DONE_BEFORE: Final = frozenset(
-    error.text
-    for error in (
+    (
         errors.USER_ALREADY_EXIST, errors.ROLE_ALREADY_EXIST, errors.PERMISSION_NOT_GRANTED,
         errors.ROLE_NOT_GRANTED, errors.ROLE_NOT_FOUND,
     )
 )  # fmt: skip
 
 Ask = tuple[Op, Message]
-Script = Generator[Ask | int, tuple[int, str], None]
+Script = Generator[Ask | int, EtcdError | None, None]
 
 
 def permission(role: str, key: bytes, end: bytes) -> Ask:
@@ -76,7 +76,7 @@ class Warden(Client):
 
     def _go(self, step: Ask | int) -> None:
         if isinstance(step, int):
-            self.world.after(step, self._answered, OK, "")
+            self.world.after(step, self._answered, None)
         else:
             self._ask(step)
 
@@ -87,11 +87,11 @@ class Warden(Client):
             self.move()
             self.world.after(20 * MS, self._ask, step)
             return
-        self.call(step[0], step[1].SerializeToString(), lambda code, text, _body: self._answered(code, text))
+        self.call(step[0], step[1].SerializeToString(), lambda error, _body: self._answered(error))
 
-    def _answered(self, code: int, text: str) -> None:
+    def _answered(self, error: EtcdError | None) -> None:
         if not self.is_over:
-            self._go(self._script.send((code, text)))
+            self._go(self._script.send(error))
 
     def _live(self) -> Script:
         yield self._begins
@@ -140,14 +140,14 @@ class Warden(Client):
         grants = self.histories.grants
         grants[-1] = grants[-1]._replace(**changed)  # type: ignore[arg-type]
 
-    def _until_done(self, step: Ask) -> Generator[Ask | int, tuple[int, str], bool]:
+    def _until_done(self, step: Ask) -> Generator[Ask | int, EtcdError | None, bool]:
         """Repeat the request until it succeeds. Returns whether the fate of every attempt is known."""
         is_settled = True
         while True:
-            code, text = yield step
-            if code == OK or (text in DONE_BEFORE and not is_settled):
+            error = yield step
+            if error is None or (error in DONE_BEFORE and not is_settled):
                 return is_settled
-            is_settled = is_settled and text in (*TOKEN_TROUBLE, errors.TOO_MANY_REQUESTS.text)
+            is_settled = is_settled and error in (*TOKEN_TROUBLE, errors.TOO_MANY_REQUESTS)
             yield 50 * MS
 
 
@@ -191,12 +191,12 @@ class Guest(Client):
         judged = NOBODYS if way in ("beyond", "too far") else prefix
         connection, invoked = self.connection, self.world.now
 
-        def answered(code: int, text: str, body: bytes) -> None:
+        def answered(error: EtcdError | None, body: bytes) -> None:
             returned = self.world.now
-            fate = Fate.DONE if code == OK else Fate.REFUSED if text in UNAUTHORIZED else Fate.UNKNOWN
-            is_right = text == errors.PERMISSION_DENIED.text or isinstance(self.person, Stranger)
-            if code == OK or (fate is Fate.REFUSED and is_right):
-                self.histories.visits.append(Visit(judged, way, invoked, returned, code == OK))
+            fate = Fate.DONE if error is None else Fate.REFUSED if error in UNAUTHORIZED else Fate.UNKNOWN
+            is_right = error == errors.PERMISSION_DENIED or isinstance(self.person, Stranger)
+            if error is None or (fate is Fate.REFUSED and is_right):
+                self.histories.visits.append(Visit(judged, way, invoked, returned, error is None))
             at = (invoked, returned, fate)
             if lane == "writes":
                 answer = (rpc.PutResponse if op is Op.PUT else rpc.TxnResponse).FromString(body)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from harness.simulation.whole.system.world import SECOND
 from quorate.proto.rpc_pb2 import AuthenticateResponse
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import Caller, Credentials, TokenGrant
 from quorate.wire.messages import Op
 
@@ -22,11 +22,11 @@ WORKER: Final = "worker"
 GUEST: Final = "guest"
 # The token is missing, expired, or older than a change of users. The request had no effect; the client logs in again.
 TOKEN_TROUBLE: Final = frozenset(
-    (errors.USER_EMPTY.text, errors.INVALID_AUTH_TOKEN.text, errors.AUTH_OLD_REVISION.text, errors.AUTH_FAILED.text)
+    (errors.USER_EMPTY, errors.INVALID_AUTH_TOKEN, errors.AUTH_OLD_REVISION, errors.AUTH_FAILED)
 )
-UNAUTHORIZED: Final = TOKEN_TROUBLE | {errors.PERMISSION_DENIED.text}
+UNAUTHORIZED: Final = TOKEN_TROUBLE | {errors.PERMISSION_DENIED}
 
-Then = Callable[[int, str], None]
+Then = Callable[[EtcdError | None], None]
 
 
 class Claim:
@@ -51,30 +51,30 @@ class Person:
         self._claim = Claim(None, self._common_name)
         self._connection = (0, 0)
 
-    def enter(self, api: ApiHost, then: Callable[[int, str, bytes], None]) -> None:
-        """Log in if necessary, then call `then(code, text, identity)`. Runs within the api process."""
+    def enter(self, api: ApiHost, then: Callable[[EtcdError | None, bytes], None]) -> None:
+        """Log in if necessary, then call `then(error, identity)`. Runs within the api process."""
         if not self._is_asked or self.token or self._common_name:
             self._identify(api, then)
             return
 
-        def logged_in(code: int, text: str) -> None:
-            if text == errors.AUTH_NOT_ENABLED.text:
+        def logged_in(error: EtcdError | None) -> None:
+            if error == errors.AUTH_NOT_ENABLED:
                 self._is_asked = False
-            elif code:
-                then(code, text, b"")
+            elif error:
+                then(error, b"")
                 return
             self._identify(api, then)
 
         self._log_in(api, logged_in)
 
-    def refused(self, text: str) -> None:
+    def refused(self, error: EtcdError) -> None:
         """Record why a call was rejected."""
-        if text in TOKEN_TROUBLE:
+        if error in TOKEN_TROUBLE:
             self._is_asked = True
-            if text != errors.AUTH_OLD_REVISION.text or self.token.count(".") == 2 or self._rng.random() < 0.5:
+            if error != errors.AUTH_OLD_REVISION or self.token.count(".") == 2 or self._rng.random() < 0.5:
                 self.token = ""
 
-    def _identify(self, api: ApiHost, then: Callable[[int, str, bytes], None]) -> None:
+    def _identify(self, api: ApiHost, then: Callable[[EtcdError | None, bytes], None]) -> None:
         connection = (api.node.number, api.process.life)
         token = self.token or None
         if connection != self._connection or self._claim.token != token:
@@ -82,7 +82,7 @@ class Person:
             self._claim = Claim(token, self._common_name)
         claim = self._claim
         assert api.callers is not None
-        api.callers.identify(claim, lambda code, text: then(code, text, claim.identity))
+        api.callers.identify(claim, lambda error: then(error, claim.identity))
 
     def _log_in(self, api: ApiHost, then: Then) -> None:
         """Log in as `api.v3rpc.auth` does: a linearizable read of the password, the check, and an ordered command."""
@@ -90,28 +90,28 @@ class Person:
         assert ring is not None
         signer = api.node.cluster.signer
 
-        def found(code: int, text: str, body: bytes) -> None:
-            if code:
-                then(code, text)
+        def found(error: EtcdError | None, body: bytes) -> None:
+            if error:
+                then(error)
                 return
             credentials = Credentials.unpack(body)
             if credentials.password_hash != PASSWORD:
-                then(errors.AUTH_FAILED.code, errors.AUTH_FAILED.text)
+                then(errors.AUTH_FAILED)
                 return
             letters = "" if signer is not None else "".join(self._rng.choices("abcdefgh", k=16))
             revision = credentials.auth_revision
 
-            def given(code: int, text: str, body: bytes) -> None:
-                if not code and signer is not None:
+            def given(error: EtcdError | None, body: bytes) -> None:
+                if not error and signer is not None:
                     self.token = signer.sign(Caller(self.name, revision), api.process.world.now / SECOND)
-                elif not code:
+                elif not error:
                     self.token = AuthenticateResponse.FromString(body).token
-                then(code, text)
+                then(error)
 
             try:
                 ring.add(ring.writes, Op.AUTHENTICATE, TokenGrant(self.name, letters, revision).pack(), given)
             except CallFailed as failed:
-                then(failed.error.code, failed.error.text)
+                then(failed.error)
 
         ring.add(ring.reads, Op.CREDENTIALS, self.name.encode(), found)
 
@@ -123,7 +123,7 @@ class Stranger(Person):
         super().__init__("", rng)
         self.token = token
 
-    def refused(self, text: str) -> None:
+    def refused(self, error: EtcdError) -> None:
         return
 
 

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from harness.simulation.whole.config import peer_url
 from harness.simulation.whole.faults.attack import Attack
 from harness.simulation.whole.system.world import SECOND
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import errors
+from quorate.wire.errors import EtcdError
 from quorate.wire.messages import ClusterOp
 
 if TYPE_CHECKING:
     from harness.simulation.whole.node import SimNode
-
-
-LOST: Final = -1  # no answer came
 
 
 def replace_a_member(attack: Attack) -> None:
@@ -46,7 +45,7 @@ class MemberChange:
         self.number = attack.cluster.next_number()
         self.is_finished = False
 
-    def call(self, op: ClusterOp, request: bytes, then: Callable[[int, bytes], None]) -> None:
+    def call(self, op: ClusterOp, request: bytes, then: Callable[[EtcdError | None, bytes], None]) -> None:
         choice = [node for node in self.cluster.members() if node is not self.leaving and node.api.is_open]
         if not choice:
             self.finished()
@@ -54,20 +53,20 @@ class MemberChange:
         api = self.attack.rng.choice(choice).api
         is_done = False
 
-        def done(code: int, _text: str, body: bytes) -> None:
+        def done(error: EtcdError | None, body: bytes) -> None:
             nonlocal is_done
             if not is_done:
                 is_done = True
-                then(code, body)
+                then(error, body)
 
         def asked() -> None:
             if api.ring is None:
-                done(LOST, "", b"")
+                done(errors.TIMEOUT, b"")
             else:
                 api.ring.call(op, request, done)
 
         api.process.at(self.cluster.world.now, asked)
-        self.cluster.world.after(20 * SECOND, done, LOST, "", b"")  # the call may have ended with its api process
+        self.cluster.world.after(20 * SECOND, done, errors.TIMEOUT, b"")  # the call may have ended with its api process
 
     def finished(self) -> None:
         if not self.is_finished:  # else another change may be in progress
@@ -79,8 +78,8 @@ class MemberChange:
         request = rpc.MemberRemoveRequest(ID=self.leaving.member_id).SerializeToString()
         self.call(ClusterOp.MEMBER_REMOVE, request, self.removed)
 
-    def removed(self, code: int, _body: bytes) -> None:
-        if code:
+    def removed(self, error: EtcdError | None, _body: bytes) -> None:
+        if error:
             self.finished()
             return
         assert self.leaving is not None
@@ -91,8 +90,8 @@ class MemberChange:
         request = rpc.MemberAddRequest(peerURLs=[peer_url(self.number)], isLearner=self.is_learner)
         self.call(ClusterOp.MEMBER_ADD, request.SerializeToString(), self.added)
 
-    def added(self, code: int, body: bytes) -> None:
-        if code == 0:
+    def added(self, error: EtcdError | None, body: bytes) -> None:
+        if error is None:
             self.join(rpc.MemberAddResponse.FromString(body).member.ID)
         else:
             self.find(40)
@@ -143,8 +142,8 @@ class MemberChange:
 def promote(attack: Attack, member_id: int, tries: int) -> None:
     """Promote the learner as soon as it has caught up."""
 
-    def promoted(code: int, _text: str, _body: bytes) -> None:
-        if code and tries:
+    def promoted(error: EtcdError | None, _body: bytes) -> None:
+        if error and tries:
             attack.world.after(SECOND // 2, promote, attack, member_id, tries - 1)
 
     leader = attack.leader()

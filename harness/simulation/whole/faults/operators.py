@@ -23,7 +23,7 @@ def ask(node: SimNode, op: Op, request: bytes, lane: str) -> None:
     def asked() -> None:
         ring = node.api.ring
         if ring is not None and ring.is_ready:
-            ring.add(getattr(ring, lane), op, request, lambda _code, _text, _body: None, identity=root_of(node.api))
+            ring.add(getattr(ring, lane), op, request, lambda _error, _body: None, identity=root_of(node.api))
 
     if node.api.is_open:
         node.api.process.at(node.cluster.world.now, asked)

@@ -12,11 +12,12 @@ from itertools import combinations, permutations
 from typing import TYPE_CHECKING
 
 from harness.checking.history import Kind
-from harness.simulation.whole.clients.callers import OK, Answered, Histories, Keys
+from harness.simulation.whole.clients.callers import Answered, Histories, Keys
 from harness.simulation.whole.clients.users import UNAUTHORIZED
 from harness.simulation.whole.plan import Visitor
 from harness.simulation.whole.system.bus import buses
 from harness.simulation.whole.system.world import MS, SECOND, Violation
+from quorate.wire.errors import EtcdError
 
 if TYPE_CHECKING:
     from harness.simulation.whole.cluster import SimCluster
@@ -44,13 +45,13 @@ class Probe(Keys):
         """Stay: the question is about this member."""
 
     def call(self, op: Op, request: bytes, answered: Answered, lane: str = "writes") -> None:
-        def heard(code: int, text: str, body: bytes) -> None:
-            if code == OK or text in UNAUTHORIZED:
+        def heard(error: EtcdError | None, body: bytes) -> None:
+            if error is None or error in UNAUTHORIZED:
                 self.is_over = lane == "reads"
                 self.KINDS = (Kind.GET,)
             else:
-                self.failure = f"{lane}: {text}"
-            answered(code, text, body)
+                self.failure = f"{lane}: {error.text}"
+            answered(error, body)
 
         super().call(op, request, heard, lane)
 

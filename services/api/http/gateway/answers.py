@@ -9,7 +9,7 @@ from typing import Final
 from quorate.api.http.asgi import Header, Send, respond
 from quorate.api.http.gateway.json_codec import pieces
 from quorate.api.http.gateway.routes import Codec
-from quorate.wire.errors import Code, http_status
+from quorate.wire.errors import Code, EtcdError
 
 PIECES_FROM_BYTES: Final = 256 * 1024  # of a response in binary form; encoding a smaller one takes a few milliseconds
 JSON: Final[Header] = (b"content-type", b"application/json")
@@ -22,21 +22,21 @@ FAILURE: Final = (  # for the OpenAPI document
 PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 
 
-def error_body(code: int, message: str) -> bytes:
+def error_body(error: EtcdError) -> bytes:
     """The body of a failed unary call: 3.4 and 3.5 read "error", later clients "message".
 
     The text may quote the client's input, which can contain lone surrogates through JSON escapes.
     """
-    text = encode_basestring(message)
-    return f'{{"error":{text},"code":{int(code)},"message":{text}}}'.encode(errors="replace")
+    text = encode_basestring(error.text)
+    return f'{{"error":{text},"code":{int(error.code)},"message":{text}}}'.encode(errors="replace")
 
 
-def error_line(code: int, message: str) -> bytes:
+def error_line(error: EtcdError) -> bytes:
     """The last line of a failed stream: 3.5 read the long names, later clients "code"."""
-    status = http_status(code)
+    status = error.http_status
     phrase = PHRASES.get(status, "Client Closed Request")
     return (
-        f'{{"error":{{"code":{int(code)},"message":{encode_basestring(message)},"grpc_code":{int(code)},'
+        f'{{"error":{{"code":{int(error.code)},"message":{encode_basestring(error.text)},"grpc_code":{int(error.code)},'
         f'"http_code":{status},"http_status":"{phrase}"}}}}\n'
     ).encode(errors="replace")
 
@@ -53,8 +53,8 @@ async def respond_message(send: Send, codec: Codec, response: bytes) -> None:
     await send({"type": "http.response.body", "body": b""})
 
 
-async def respond_error(send: Send, code: int, message: str, headers: Iterable[Header] = ()) -> None:
+async def respond_error(send: Send, error: EtcdError, headers: Iterable[Header] = ()) -> None:
     """Send an error with the HTTP status for its gRPC code."""
-    if code == Code.UNAUTHENTICATED:
-        headers = [*headers, (b"www-authenticate", message.encode())]
-    await respond(send, http_status(code), [JSON, *headers], error_body(code, message))
+    if error.code == Code.UNAUTHENTICATED:
+        headers = [*headers, (b"www-authenticate", error.text.encode())]
+    await respond(send, error.http_status, [JSON, *headers], error_body(error))

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from quorate.api.calls.protocols import NO_METADATA, Calls, Failed, Metadata, call
+from quorate.api.calls.protocols import NO_METADATA, Calls, Metadata, call
 from quorate.api.http.asgi import (
     BodyTooLarge,
     BodyTooSlow,
@@ -25,7 +25,7 @@ from quorate.api.http.gateway.json_codec import BadJson
 from quorate.api.http.gateway.routes import ROUTES, Codec
 from quorate.api.http.gateway.streams import RequestReader, StreamAnswer
 from quorate.wire import errors
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code, EtcdError
 
 EXPANSION: Final = 2  # size of a message as JSON: base64 takes 4/3, names and numbers the rest
 
@@ -49,9 +49,9 @@ class Gateway:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         path = scope["path"]
         if path not in ROUTES:
-            await respond_error(send, errors.PATH_NOT_FOUND.code, errors.PATH_NOT_FOUND.text)
+            await respond_error(send, errors.PATH_NOT_FOUND)
         elif scope["method"] != "POST":
-            await respond_error(send, errors.METHOD_NOT_ALLOWED.code, errors.METHOD_NOT_ALLOWED.text)
+            await respond_error(send, errors.METHOD_NOT_ALLOWED)
         elif codec := self._unary.get(path):
             await self._answer(codec, scope, receive, send)
         else:
@@ -65,22 +65,22 @@ class Gateway:
                 raise BodyTooLarge(len(request))
             response = await call(self._calls, codec.route.method, request, metadata, deadline_s)
         except BodyTooSlow as slow:
-            await respond_error(send, slow.code, slow.message, [(b"connection", b"close")])
-        except Failed as failed:
-            await respond_error(send, failed.code, failed.message)
+            await respond_error(send, slow.error, [(b"connection", b"close")])
+        except CallFailed as failed:
+            await respond_error(send, failed.error)
         except BadJson as bad:
-            await respond_error(send, Code.INVALID_ARGUMENT, f"Failed to decode request: {bad}")
+            await respond_error(send, EtcdError.of(Code.INVALID_ARGUMENT, f"Failed to decode request: {bad}"))
         except BodyTooLarge as large:
             text = errors.message_too_large_text(large.received_bytes, self._message_bytes_max)
-            await respond_error(send, Code.RESOURCE_EXHAUSTED, text, [(b"connection", b"close")])
+            await respond_error(send, EtcdError.of(Code.RESOURCE_EXHAUSTED, text), [(b"connection", b"close")])
         else:
             await respond_message(send, codec, response)
 
     async def _open(self, codec: Codec, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             metadata, deadline_s = metadata_of(scope["headers"])
-        except Failed as failed:
-            await respond_error(send, failed.code, failed.message)
+        except CallFailed as failed:
+            await respond_error(send, failed.error)
         else:
             requests = RequestReader(codec.read, receive, self._body_bytes_max)
             await StreamAnswer(codec, self._calls, requests, send).run(metadata, deadline_s)
@@ -89,7 +89,7 @@ class Gateway:
 def metadata_of(headers: Iterable[Header]) -> tuple[Metadata, float | None]:
     """Convert HTTP headers to the metadata of the call and its time limit in seconds, if any.
 
-    The first of several values of one name counts. Raises Failed for an invalid Grpc-Timeout.
+    The first of several values of one name counts. Raises CallFailed for an invalid Grpc-Timeout.
     """
     metadata: dict[str, str] | None = None
     deadline_s = None
@@ -108,5 +108,5 @@ def metadata_of(headers: Iterable[Header]) -> tuple[Metadata, float | None]:
 def _seconds(timeout: str) -> float:
     match = _TIMEOUT.fullmatch(timeout)
     if match is None:
-        raise Failed(Code.INVALID_ARGUMENT, f"invalid grpc-timeout: {timeout}")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, f"invalid grpc-timeout: {timeout}")
     return int(match[1]) * _TIMEOUT_UNITS_S[match[2]]

@@ -16,7 +16,7 @@ from quorate.api.http.asgi import Disconnected, Receive, Send, until_gone
 from quorate.api.http.gateway.answers import JSON, JSON_HEADERS, error_line
 from quorate.api.http.gateway.json_codec import BadJson, Decoder, IncompleteJson, skip_whitespace
 from quorate.api.http.gateway.routes import Codec
-from quorate.wire.errors import Code, http_status
+from quorate.wire.errors import Code, EtcdError
 
 _MARKS: Final = re.compile(r'["{}\[\]]')
 _STRING_MARKS: Final = re.compile(r'["\\]')
@@ -119,7 +119,8 @@ class StreamAnswer:
         self._paused = False
         self._has_room = asyncio.Event()  # set while the call is not paused
         self._has_room.set()
-        self._end: tuple[int, str] | None = None
+        self._is_over = False
+        self._error: EtcdError | None = None
         self._news = asyncio.Event()
         self._started = False
 
@@ -138,7 +139,7 @@ class StreamAnswer:
                 raise
             raise Disconnected from failed
         finally:
-            if self._end is None:
+            if not self._is_over:
                 stream.cancel()
 
     def _respond(self, response: bytes) -> None:
@@ -150,9 +151,9 @@ class StreamAnswer:
             self._has_room.clear()
             self._stream.pause()
 
-    def _done(self, code: int, message: str) -> None:
-        if self._end is None:
-            self._end = (code, message)
+    def _done(self, error: EtcdError | None) -> None:
+        if not self._is_over:
+            self._is_over, self._error = True, error
             self._news.set()
 
     async def _feed(self, stream: CallStream, many: bool) -> None:
@@ -168,13 +169,13 @@ class StreamAnswer:
                     stream.send(request)
                     sent += 1
         except BadJson as bad:
-            self._done(Code.INVALID_ARGUMENT, f"Failed to decode request: {bad}")
+            self._done(EtcdError.of(Code.INVALID_ARGUMENT, f"Failed to decode request: {bad}"))
             stream.cancel()
             return
         except Disconnected:
             raise
         except Exception as reason:  # any fault here affects this stream only
-            self._done(*faults.outcome(reason))
+            self._done(faults.outcome(reason))
             stream.cancel()
             return
         if not many and sent == 0:
@@ -184,7 +185,7 @@ class StreamAnswer:
         raise Disconnected
 
     async def _write(self, stream: CallStream) -> None:
-        while self._end is None or self._responses:
+        while not self._is_over or self._responses:
             await self._news.wait()
             self._news.clear()
             responses, self._responses, self._waiting_bytes = self._responses, [], 0
@@ -194,7 +195,7 @@ class StreamAnswer:
                 self._paused = False
                 self._has_room.set()
                 stream.resume()
-        await self._finish(*self._end)
+        await self._finish(self._error)
 
     async def _line(self, line: bytes) -> None:
         if not self._started:
@@ -202,9 +203,9 @@ class StreamAnswer:
             await self._send({"type": "http.response.start", "status": 200, "headers": JSON_HEADERS})
         await self._send({"type": "http.response.body", "body": line, "more_body": True})
 
-    async def _finish(self, code: int, message: str) -> None:
+    async def _finish(self, error: EtcdError | None) -> None:
         if not self._started:
-            status = http_status(code)
+            status = error.http_status if error else 200
             await self._send({"type": "http.response.start", "status": status, "headers": [JSON]})
-        last = b"" if code == Code.OK else error_line(code, message)
+        last = error_line(error) if error else b""
         await self._send({"type": "http.response.body", "body": last})

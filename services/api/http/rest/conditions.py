@@ -8,9 +8,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Self
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.asgi import Header
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 ANY: Final = frozenset({"*"})
 WEAK: Final = "W/"
@@ -28,7 +27,7 @@ class Conditions:
 
     @classmethod
     def of(cls, headers: Iterable[Header]) -> Self:
-        """Raises Failed for a header that is neither `*` nor a list of tags."""
+        """Raises CallFailed for a header that is neither `*` nor a list of tags."""
         match, none_match = _tags(headers, "If-Match"), _tags(headers, "If-None-Match")
         return cls(match, none_match and frozenset(tag.removeprefix(WEAK) for tag in none_match))
 
@@ -64,7 +63,9 @@ def _tags(headers: Iterable[Header], name: str) -> frozenset[str] | None:
     while position < len(text) or not tags:
         found = _ELEMENT.match(text, position)
         if found is None or len(tags) == TAGS_MAX:
-            raise Failed(Code.INVALID_ARGUMENT, f'{name} has to be * or up to {TAGS_MAX} tags like "7", not {text!r}')
+            raise CallFailed.of(
+                Code.INVALID_ARGUMENT, f'{name} has to be * or up to {TAGS_MAX} tags like "7", not {text!r}'
+            )
         tags.append(found[1] if found[1].endswith('"') else f'"{found[1]}"')
         position = found.end()
     return frozenset(tags)

@@ -4,13 +4,12 @@ accident.
 
 from typing import Final
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.models import Deleted, Named
 from quorate.api.http.rest.names import split, text_of
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Store
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 from quorate.wire.ranges import prefix_end
 
 SHOWN: Final = 10
@@ -63,8 +62,8 @@ async def _refuse_neighbours(store: Store, prefix: bytes) -> None:
                 success=[count(prefix, prefix_end(prefix)), count(folder, prefix_end(folder)), count(prefix, b"")]
             )
         )
-    except Failed as failed:
-        if failed.code == Code.PERMISSION_DENIED:  # a caller who may only write learns no key counts
+    except CallFailed as failed:
+        if failed.error.code == Code.PERMISSION_DENIED:  # a caller who may only write learns no key counts
             return
         raise
     total, inside, itself = (response.response_range.count for response in counted.responses)

@@ -6,9 +6,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
 
 from quorate.api.calls.dispatch import Calls, Context, Route
-from quorate.api.calls.protocols import Done, Failed, Metadata, awaited
+from quorate.api.calls.protocols import Done, Metadata, awaited
 from quorate.proto import explore_pb2 as explore
 from quorate.wire import errors
+from quorate.wire.errors import CallFailed
 from quorate.wire.messages import Op
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ class Exploring:
     async def ask(
         self, question: explore.Question, metadata: Metadata, deadline_s: float | None, way: Way = "current"
     ) -> explore.Answer:
-        """Return the answer. Raises Failed."""
+        """Return the answer. Raises CallFailed."""
         body = question.SerializeToString()
         route = Route(partial(self._start, way), serves_learner=True)
         for tries_left in reversed(range(TRIES)):
@@ -39,8 +40,8 @@ class Exploring:
             self._calls.start(route, body, Context(metadata), done, expires_at)
             try:
                 return explore.Answer.FromString(await answer)
-            except Failed as failed:
-                if failed.message != errors.AUTH_OLD_REVISION.text or not tries_left:
+            except CallFailed as failed:
+                if failed.error.text != errors.AUTH_OLD_REVISION.text or not tries_left:
                     raise
         raise AssertionError("the last try raises")
 

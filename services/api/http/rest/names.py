@@ -6,9 +6,8 @@ from urllib.parse import unquote_to_bytes
 
 from fastapi import Depends, Path, Query, Request
 
-from quorate.api.calls.protocols import Failed
 from quorate.wire import errors
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 REVISION_MAX: Final = 2**38  # far beyond any store
 
@@ -31,10 +30,10 @@ async def key_of(
     raw: bytes = request.scope["raw_path"].partition(b"?")[0]
     in_path, in_query = unquote_to_bytes(raw.split(b"/", 3)[3]), query_bytes(request, "key")
     if in_path and in_query is not None:
-        raise Failed(Code.INVALID_ARGUMENT, "key: the path names a key too; give only one of them")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, "key: the path names a key too; give only one of them")
     if found := in_path or in_query:
         return found
-    raise Failed(errors.EMPTY_KEY.code, errors.EMPTY_KEY.text)
+    raise CallFailed(errors.EMPTY_KEY)
 
 
 KeyOfPath = Annotated[bytes, Depends(key_of)]
@@ -94,17 +93,17 @@ def split(name: str, data: bytes) -> dict[str, Any]:
 
 
 def joined(name: str, text: str | None, encoded: str | None) -> bytes | None:
-    """The bytes of a field that a client sent in either form. Raises Failed if both forms are given or the base64 is
-    invalid.
+    """The bytes of a field that a client sent in either form. Raises CallFailed if both forms are given or the base64
+    is invalid.
     """
     if encoded is None:
         return None if text is None else text.encode()
     if text is not None:
-        raise Failed(Code.INVALID_ARGUMENT, f"{name} and {name}_base64 exclude each other")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, f"{name} and {name}_base64 exclude each other")
     try:
         return base64.b64decode(encoded, validate=True)
     except ValueError:
-        raise Failed(Code.INVALID_ARGUMENT, f"{name}_base64 is no base64") from None
+        raise CallFailed.of(Code.INVALID_ARGUMENT, f"{name}_base64 is no base64") from None
 
 
 def lease_id(text: str) -> int:
@@ -132,7 +131,7 @@ class Cursor(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> "Cursor":
-        """The cursor that `text()` wrote. Raises Failed for any other text."""
+        """The cursor that `text()` wrote. Raises CallFailed for any other text."""
         try:
             revision, length, rest = base64.b64decode(text, b"-_", validate=True).split(b":", 2)
             key = rest[: int(length)]
@@ -140,7 +139,7 @@ class Cursor(NamedTuple):
                 return cls(int(revision), key, rest[len(key) :])
         except ValueError:
             pass
-        raise Failed(Code.INVALID_ARGUMENT, "cursor is not the `next` of a page")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, "cursor is not the `next` of a page")
 
 
 def pack_start(start: bytes) -> str | None:

@@ -6,12 +6,12 @@ and without their values, and counted here.
 
 from contextlib import aclosing
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.budget import json_bytes
 from quorate.api.http.rest.store import Store, common, readable_parts
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
+from quorate.wire.errors import CallFailed
 from quorate.wire.ranges import OPEN_END, prefix_end
 
 
@@ -71,14 +71,14 @@ async def _recent_tree(store: Store, question: explore.Tree, revision: int) -> e
 async def _counted_tree(store: Store, question: explore.Tree, revision: int) -> explore.Answer:
     rights = await store.explore(rights=explore.Rights())
     if revision > rights.revision:
-        raise Failed(errors.FUTURE_REV.code, errors.FUTURE_REV.text)
+        raise CallFailed(errors.FUTURE_REV)
     if revision < rights.compact_revision:
         raise await store.compacted()
     whole = (question.prefix, prefix_end(question.prefix))
     parts = readable_parts(rights.grants, whole)
     if not parts:
         refusal = errors.PERMISSION_DENIED if rights.grants.user else errors.USER_EMPTY
-        raise Failed(refusal.code, refusal.text)
+        raise CallFailed(refusal)
     answer = explore.Answer(revision=revision, partial=parts != [whole])
     folders = Folders(question.prefix, question.delimiter, question.limit)
     for first, end in parts:

@@ -11,40 +11,38 @@ from fastapi import Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import Response
 
-from quorate.api.calls.protocols import Failed
-from quorate.wire.errors import CATALOGUE, USER_EMPTY, Code, http_status
+from quorate.wire.errors import CATALOGUE, USER_EMPTY, CallFailed, Code, EtcdError
 
 TYPE: Final = "tag:quorate,2026:"  # RFC 4151: a name that needs no server
 MEDIA_TYPE: Final = "application/problem+json"
 _KINDS: Final = {error.text: error.name.lower().replace("_", "-") for error in CATALOGUE.values()}
 
 
-class Problem(Failed):
+class Problem(CallFailed):
     """An error with its own status and kind. `facts` become fields of the answer."""
 
     def __init__(self, status: int, kind: str, detail: str, code: int = Code.FAILED_PRECONDITION, **facts: Any) -> None:
-        super().__init__(code, detail)
+        super().__init__(EtcdError.of(code, detail))
         self.status = status
         self.kind = kind
         self.facts = facts
 
 
-def kind_of(error: Failed) -> str:
+def kind_of(failed: CallFailed) -> str:
     """The name of an error's kind."""
-    if isinstance(error, Problem):
-        return error.kind
-    return _KINDS.get(error.message) or Code(error.code).name.lower().replace("_", "-")
+    if isinstance(failed, Problem):
+        return failed.kind
+    return _KINDS.get(failed.error.text) or failed.error.code.name.lower().replace("_", "-")
 
 
 def answer(request: Request, error: Exception) -> Response:
     """The response for an error. Raises exceptions that are not errors of a request."""
     facts: dict[str, Any] = {}
     match error:
-        case Problem():
-            code, text, status, kind, facts = error.code, error.message, error.status, error.kind, error.facts
-        case Failed():
-            code, text, status = error.code, error.message, http_status(error.code)
-            kind = kind_of(error)
+        case Problem(error=cause):
+            code, text, status, kind, facts = cause.code, cause.text, error.status, error.kind, error.facts
+        case CallFailed(error=cause):
+            code, text, status, kind = cause.code, cause.text, cause.http_status, kind_of(error)
             if text == USER_EMPTY.text:  # etcd's error for a call without a login
                 status = 401
         case RequestValidationError():

@@ -19,7 +19,6 @@ from pydantic import BaseModel
 from pydantic_core import to_json
 from starlette.exceptions import HTTPException
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.asgi import App, BodyTooLarge, Disconnected, Message, Receive, Scope, Send, read_body
 from quorate.api.http.gateway.answers import FAILURE
 from quorate.api.http.origins import GUARDED
@@ -28,7 +27,7 @@ from quorate.api.http.rest.budget import PAUSE_S, SMALL_BYTES, Budget, Memory
 from quorate.api.http.rest.conditions import ANY, WEAK, Conditions
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Services, Store
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
 KEYS: Final = f"{GUARDED}keys/"
@@ -52,7 +51,9 @@ class Requests:
             return
         if scope["method"] == "DELETE" and scope["raw_path"].endswith(b"/") and not scope["path"].startswith(KEYS):
             # The router would redirect /v1/users/bob/ to the user.
-            missing = Failed(Code.NOT_FOUND, "the path ends with a slash, so a name is missing; nothing was deleted")
+            missing = CallFailed.of(
+                Code.NOT_FOUND, "the path ends with a slash, so a name is missing; nothing was deleted"
+            )
             await problems.answer(Request(scope), missing)(scope, receive, send)
             return
         budget = Budget(self._memory)
@@ -201,10 +202,10 @@ def _check_parameters(request: Request, known: list[str]) -> None:
     given: dict[str, str] = {}
     for name, value in request.query_params.multi_items():
         if name in known and given.setdefault(name, value) != value:
-            raise Failed(Code.INVALID_ARGUMENT, f"{name}: has two values; give only one")
+            raise CallFailed.of(Code.INVALID_ARGUMENT, f"{name}: has two values; give only one")
         if name not in known and not name.startswith("_"):  # _=TIME is how pages circumvent caches
             there_are = f"there are {', '.join(known)}" if known else "there is none"
-            raise Failed(Code.INVALID_ARGUMENT, f"{name}: no parameter of this request; {there_are}")
+            raise CallFailed.of(Code.INVALID_ARGUMENT, f"{name}: no parameter of this request; {there_are}")
 
 
 def _selected(conditions: Conditions, response: Response) -> Response:
@@ -237,7 +238,7 @@ async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request
     The body of `curl -d '{…}'` is JSON. Browsers must send the right type, so that they ask for permission first.
     """
     if "content-range" in request.headers:  # RFC 9110, 14.5
-        raise Failed(Code.INVALID_ARGUMENT, "Content-Range: a part would replace the whole; send the whole body")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, "Content-Range: a part would replace the whole; send the whole body")
     services: Services = request.app.state.services
     budget: Budget = request.state.budget
 
@@ -254,7 +255,9 @@ async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request
         detail = f"value is too large: a body may have {bytes_max} bytes {scope}"
         raise Problem(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
     if request.method == "DELETE" and (b":" in body or b"=" in body):  # such as {"dry_run": true} or expect=3
-        raise Failed(Code.INVALID_ARGUMENT, "DELETE has no body: give parameters in the query; nothing was deleted")
+        raise CallFailed.of(
+            Code.INVALID_ARGUMENT, "DELETE has no body: give parameters in the query; nothing was deleted"
+        )
     if is_json and body:
         await check_json(body, Store(services, request))
     headers = request.scope["headers"]
@@ -268,7 +271,7 @@ async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request
 
 
 async def check_json(body: bytes, store: Store) -> None:
-    """Raise Failed unless the body is JSON within the limits. A large one is parsed only after a login."""
+    """Raise CallFailed unless the body is JSON within the limits. A large one is parsed only after a login."""
     is_large = len(body) > SMALL_BYTES
     if is_large:
         await store.check_login()

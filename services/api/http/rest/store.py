@@ -13,7 +13,7 @@ from fastapi import Depends, Request
 from google.protobuf.message import Message
 
 from quorate.api.calls.node_view import NodeView
-from quorate.api.calls.protocols import SMALL_PARTS, Calls, Certified, Failed, Metadata, call
+from quorate.api.calls.protocols import SMALL_PARTS, Calls, Certified, Metadata, call
 from quorate.api.http.gateway.application import metadata_of
 from quorate.api.http.origins import certified_name
 from quorate.api.http.rest.budget import PAGE_BYTES, REST_S_MAX, Budget, acquire, json_bytes, too_much
@@ -24,7 +24,7 @@ from quorate.node.settings.config import Config
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code, EtcdError
 from quorate.wire.ranges import OPEN_END
 
 A = TypeVar("A", bound=Message)
@@ -44,7 +44,7 @@ class Explorer(Protocol):
     async def ask(
         self, question: explore.Question, metadata: Metadata, deadline_s: float | None, way: Way = "current"
     ) -> explore.Answer:
-        """Raises Failed."""
+        """Raises CallFailed."""
 
 
 class NoExplorer:
@@ -53,7 +53,7 @@ class NoExplorer:
     async def ask(
         self, question: explore.Question, metadata: Metadata, deadline_s: float | None, way: Way = "current"
     ) -> explore.Answer:
-        raise Failed(errors.UNKNOWN_METHOD.code, errors.UNKNOWN_METHOD.text)
+        raise CallFailed(errors.UNKNOWN_METHOD)
 
 
 @dataclass(frozen=True)
@@ -75,7 +75,7 @@ class Services:
 
 
 class Store:
-    """Calls with the identity and the budget of one HTTP request. Each raises Failed on an error."""
+    """Calls with the identity and the budget of one HTTP request. Each raises CallFailed on an error."""
 
     def __init__(self, services: Services, request: Request) -> None:
         self.services = services
@@ -94,16 +94,16 @@ class Store:
             raise Problem(403, "read-only", detail, Code.PERMISSION_DENIED)
 
     async def check_login(self) -> None:
-        """Raise Failed for a caller who is not signed in, before expensive work. Each call is still checked itself."""
+        """Raise CallFailed for a caller who is not signed in, before expensive work. Each call is checked too."""
         question = explore.Question(rights=explore.Rights())
         try:
             grants = (await self.services.explorer.ask(question, self.metadata, self.deadline_s)).grants
-        except Failed as failed:
-            if failed.message == errors.UNKNOWN_METHOD.text:  # an older storage process
+        except CallFailed as failed:
+            if failed.error.text == errors.UNKNOWN_METHOD.text:  # an older storage process
                 return
             raise
         if grants.enabled and not grants.user:
-            raise Failed(errors.USER_EMPTY.code, errors.USER_EMPTY.text)
+            raise CallFailed(errors.USER_EMPTY)
 
     async def call(self, method: str, request: Message, answer: type[A]) -> A:
         """One unary call, such as `KV/Put`. The budget never rejects the answer to a write, which is made by then."""
@@ -116,14 +116,14 @@ class Store:
 
     async def parts(self, request: rpc.RangeRequest) -> AsyncGenerator[rpc.RangeResponse]:
         """The parts of a range. The next one is read when the caller asks for it; the last one has the count."""
-        waiting: asyncio.Queue[bytes | Failed | None] = asyncio.Queue()
+        waiting: asyncio.Queue[bytes | CallFailed | None] = asyncio.Queue()
 
         def respond(response: bytes) -> None:
             stream.pause()
             waiting.put_nowait(response)
 
-        def done(code: int, message: str) -> None:
-            waiting.put_nowait(Failed(code, message) if code else None)
+        def done(error: EtcdError | None) -> None:
+            waiting.put_nowait(CallFailed(error) if error else None)
 
         method = "/etcdserverpb.KV/RangeStream"
         metadata = Certified({**self.metadata, SMALL_PARTS: "true"}, self._certified)
@@ -145,8 +145,8 @@ class Store:
         """A range that ends at its limit or after PAGE_BYTES. Use it if the keys may be many."""
         try:
             return await self._page(request)
-        except Failed as failed:
-            if request.revision or failed.message != errors.COMPACTED.text:
+        except CallFailed as failed:
+            if request.revision or failed.error.text != errors.COMPACTED.text:
                 raise
         return await self._page(request)  # a compaction came between two parts
 
@@ -205,7 +205,7 @@ class Store:
         try:
             return await asyncio.wait_for(asyncio.shield(asked), self.deadline_s)
         except TimeoutError:
-            raise Failed(errors.CONTEXT_DEADLINE_EXCEEDED.code, errors.CONTEXT_DEADLINE_EXCEEDED.text) from None
+            raise CallFailed(errors.CONTEXT_DEADLINE_EXCEEDED) from None
 
     async def explore(self, way: Way = "current", **kind: Message) -> explore.Answer:
         """One query to the explorer, named by its kind."""
@@ -216,14 +216,14 @@ class Store:
                 answer = await self.services.explorer.ask(question, self.metadata, self.deadline_s, way)
             else:
                 answer = await self._explore_in_turn(question, TURNS.get(name, LOOP), way)
-        except Failed as failed:
-            if failed.message == errors.UNKNOWN_METHOD.text:
+        except CallFailed as failed:
+            if failed.error.text == errors.UNKNOWN_METHOD.text:
                 detail = (
                     "the storage process of this member is older than its api process and does not know this "
                     "question: restart storage, or ask another member"
                 )
                 raise Problem(503, "storage-too-old", detail, Code.UNAVAILABLE) from None
-            if failed.message == errors.COMPACTED.text:
+            if failed.error.text == errors.COMPACTED.text:
                 raise await self.compacted() from None
             raise
         if answer.interrupted and (answer.failed or name not in RESUMABLE):
@@ -240,7 +240,7 @@ class Store:
             question = explore.Moments(changes=changes[start : start + MOMENTS_AT_ONCE])
             try:
                 answer = await self.explore("local", moments=question)
-            except Failed:  # an older storage process, or a token that has expired since a watch began
+            except CallFailed:  # an older storage process, or a token that has expired since a watch began
                 return found
             found |= {version.revision: moment(version) for version in answer.versions}
         return found

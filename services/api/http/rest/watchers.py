@@ -8,13 +8,13 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from types import TracebackType
 from typing import Final, Self
 
-from quorate.api.calls.protocols import CallStream, Failed
+from quorate.api.calls.protocols import CallStream
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Store
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code, EtcdError
 
 WAITING_BYTES_MAX: Final = 1024 * 1024  # of responses that a slow client has not read yet
 REGISTERED_S: Final = 5.0
@@ -32,11 +32,11 @@ class Watcher:
         self._responses: list[bytes] = []
         self._waiting_bytes = 0
         self._is_paused = False
-        self._end: Failed | None = None
+        self._end: CallFailed | None = None
         self._news = news  # set at each response; watchers may share it
 
     async def __aenter__(self) -> Self:
-        """Wait until the watcher is registered. Raises Failed if the caller has no permission."""
+        """Wait until the watcher is registered. Raises CallFailed if the caller has no permission."""
         stream = self._store.services.calls.stream(
             "/etcdserverpb.Watch/Watch", self._store.metadata, self._take, self._done
         )
@@ -45,7 +45,7 @@ class Watcher:
         try:
             response = await self.next(REGISTERED_S)
             if response is None:
-                raise Failed(errors.TIMEOUT.code, errors.TIMEOUT.text)
+                raise CallFailed(errors.TIMEOUT)
             if response.canceled:
                 raise ended(response)
             if not self._create.start_revision:
@@ -62,7 +62,7 @@ class Watcher:
             self._stream.cancel()
 
     async def next(self, timeout_s: float) -> rpc.WatchResponse | None:
-        """The next response, or None after the time-out. Raises Failed when the watch has ended."""
+        """The next response, or None after the time-out. Raises CallFailed when the watch has ended."""
         try:
             async with asyncio.timeout(timeout_s):
                 while (response := self.poll()) is None:
@@ -99,8 +99,8 @@ class Watcher:
             self._stream.pause()
         self._news.set()
 
-    def _done(self, code: int, message: str) -> None:
-        self._end = Failed(code, message or "the watch ended")
+    def _done(self, error: EtcdError | None) -> None:
+        self._end = CallFailed(error or EtcdError.of(Code.CANCELLED, "the watch ended"))
         self._news.set()
 
 
@@ -182,7 +182,7 @@ async def watching(store: Store, requests: list[rpc.WatchCreateRequest]) -> Asyn
         yield watchers[0] if len(watchers) == 1 else Merged(watchers, news)
 
 
-def ended(response: rpc.WatchResponse) -> Failed:
+def ended(response: rpc.WatchResponse) -> CallFailed:
     """The reason why the server ended the watch, as the error with etcd's text."""
     if response.compact_revision:
         detail = f"changes before revision {response.compact_revision} were compacted: read anew"
@@ -190,5 +190,5 @@ def ended(response: rpc.WatchResponse) -> Failed:
         return Problem(410, errors.COMPACTED.name.lower(), detail, Code.OUT_OF_RANGE, **facts)
     for error in errors.CATALOGUE.values():
         if response.cancel_reason in (error.text, error.go_text):
-            return Failed(error.code, error.text)
-    return Failed(Code.CANCELLED, response.cancel_reason or "the watch ended")
+            return CallFailed(error)
+    return CallFailed.of(Code.CANCELLED, response.cancel_reason or "the watch ended")

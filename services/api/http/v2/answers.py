@@ -41,7 +41,7 @@ class GuardedPage(Protocol):
         """An answer if the request goes no further. Raises Refused and V2Error."""
 
     async def answer(self, request: Request) -> Answer:
-        """Raises Refused, V2Error and Failed."""
+        """Raises Refused, V2Error and CallFailed."""
 
 
 class Refused(Exception):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.api.calls.dispatch import CallLimits, Calls
-from quorate.api.calls.protocols import Failed
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
 from quorate.api.credentials.passwords import Passwords
@@ -21,7 +20,7 @@ from quorate.api.http.v2.stats import Stats
 from quorate.api.http.v2.store_client import V2Store
 from quorate.api.http.v2.users import Users
 from quorate.node.settings.config import Config
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 from quorate.wire.v2 import V2Error
 
 BCRYPT_COST: Final = 10  # etcd's v2 API does not follow --bcrypt-cost
@@ -57,14 +56,14 @@ def make_v2(config: Config, ring: Ring, calls: Calls, node: ThisNode) -> V2Api:
 
 
 async def is_open(config: Config, ring: Ring, calls: Calls) -> bool:
-    """Whether a client without a login may write keys at the top of /v2/keys. Raises Failed."""
+    """Whether a client without a login may write keys at the top of /v2/keys. Raises CallFailed."""
     if config.v2v3_prefix:  # its calls go through the v3 API, which checks them
         return False
     users = Users(_store(config, ring, calls).do, Passwords(BCRYPT_COST))
     try:
         return await Access(users).may("PUT", "/key", False, "", "")
     except V2Error as error:
-        raise Failed(Code.UNAVAILABLE, str(error)) from error
+        raise CallFailed.of(Code.UNAVAILABLE, str(error)) from error
 
 
 def _store(config: Config, ring: Ring, calls: Calls) -> V2Store | StoreOverV3:

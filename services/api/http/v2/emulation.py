@@ -13,10 +13,11 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from quorate.api.calls.protocols import NO_METADATA, Calls, Failed, call
+from quorate.api.calls.protocols import NO_METADATA, Calls, call
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import go_json, v2
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.v2 import Ecode, Event, Method, V2Error, Wait
 
 TRIES: Final = 20
@@ -69,9 +70,9 @@ class StoreOverV3:
             elif (found := self._first(response, wait)) is not None:
                 answer.set_result(found)
 
-        def done(_code: int, message: str) -> None:
+        def done(error: EtcdError | None) -> None:
             if not answer.done():
-                answer.set_exception(V2Error(Ecode.RAFT_INTERNAL, message.encode()))
+                answer.set_exception(V2Error(Ecode.RAFT_INTERNAL, error.text.encode() if error else b""))
 
         stream = self._calls.stream("/etcdserverpb.Watch/Watch", NO_METADATA, respond, done)
         first, end = self._prefix + b"/", self._prefix + b"0"
@@ -243,8 +244,8 @@ class StoreOverV3:
         body = rpc.TxnRequest(compare=compares, success=wanted).SerializeToString()
         try:
             return rpc.TxnResponse.FromString(await call(self._calls, "/etcdserverpb.KV/Txn", body, NO_METADATA))
-        except Failed as failed:
-            raise V2Error(Ecode.RAFT_INTERNAL, failed.message.encode()) from None
+        except CallFailed as failed:
+            raise V2Error(Ecode.RAFT_INTERNAL, failed.error.text.encode()) from None
 
 
 def _judged(

@@ -125,7 +125,7 @@ async def _form(scope: Scope, receive: Receive) -> Form:
         except BodyTooLarge:
             raise V2Error(Ecode.INVALID_FORM, b"http: POST too large") from None
         except BodyTooSlow as slow:
-            raise V2Error(Ecode.INVALID_FORM, slow.message.encode()) from None
+            raise V2Error(Ecode.INVALID_FORM, slow.error.text.encode()) from None
     return form_of(scope["method"], scope["headers"], body, scope["query_string"])
 
 

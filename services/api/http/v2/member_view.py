@@ -22,15 +22,15 @@ class ThisMember:
         self._node = node
 
     async def members(self) -> list[rpc.Member]:
-        """All members by id, without asking a quorum. Raises Failed."""
+        """All members by id, without asking a quorum. Raises CallFailed."""
         return await self._node.members()
 
     async def was_removed(self, member_id: int) -> bool:
-        """Whether the cluster once had this member. Raises Failed."""
+        """Whether the cluster once had this member. Raises CallFailed."""
         return f"{member_id:x}" in (await self.traffic())["removed"]
 
     async def traffic(self) -> dict[str, Any]:
-        """See `consensus.metrics.traffic`. Raises Failed."""
+        """See `consensus.metrics.traffic`. Raises CallFailed."""
         figures: dict[str, Any] = json.loads(await self._node.figures())
         return figures
 

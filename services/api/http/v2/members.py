@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final, Protocol
 
-from quorate.api.calls.protocols import NO_METADATA, Failed, UnaryCalls, call
+from quorate.api.calls.protocols import NO_METADATA, UnaryCalls, call
 from quorate.api.http.v2 import bodies
 from quorate.api.http.v2.access import Access
 from quorate.api.http.v2.answers import INTERNAL, PLAIN, Answer, Refused, Request, document, wrong_method
 from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
+from quorate.wire.errors import CallFailed
 
 PREFIX: Final = "/v2/members"
 METHODS: Final = ("GET", "POST", "DELETE", "PUT")
@@ -26,13 +27,13 @@ class Cluster(Protocol):
     """What this member knows of its cluster."""
 
     async def members(self) -> list[rpc.Member]:
-        """All members by id, without asking a quorum. Raises Failed."""
+        """All members by id, without asking a quorum. Raises CallFailed."""
 
     def leader_id(self) -> int:
         """0 while there is none."""
 
     async def was_removed(self, member_id: int) -> bool:
-        """Whether the cluster once had this member. Raises Failed."""
+        """Whether the cluster once had this member. Raises CallFailed."""
 
 
 class Members:
@@ -88,7 +89,7 @@ class Members:
         wanted = rpc.MemberAddRequest(peerURLs=_peer_urls(request))
         try:
             body = await call(self._calls, "/etcdserverpb.Cluster/MemberAdd", wanted.SerializeToString(), NO_METADATA)
-        except Failed as failed:
+        except CallFailed as failed:
             raise Refused(*_conflict(failed)) from failed
         return document(_described(rpc.MemberAddResponse.FromString(body).member), 201)
 
@@ -96,8 +97,8 @@ class Members:
         wanted = rpc.MemberRemoveRequest(ID=member_id).SerializeToString()
         try:
             await call(self._calls, "/etcdserverpb.Cluster/MemberRemove", wanted, NO_METADATA)
-        except Failed as failed:
-            if failed.message != errors.MEMBER_NOT_FOUND.text:
+        except CallFailed as failed:
+            if failed.error.text != errors.MEMBER_NOT_FOUND.text:
                 raise
             if await self._cluster.was_removed(member_id):
                 raise Refused(410, f"Member permanently removed: {member_id:x}") from failed
@@ -108,15 +109,15 @@ class Members:
         wanted = rpc.MemberUpdateRequest(ID=member_id, peerURLs=_peer_urls(request)).SerializeToString()
         try:
             await call(self._calls, "/etcdserverpb.Cluster/MemberUpdate", wanted, NO_METADATA)
-        except Failed as failed:
-            if failed.message == errors.MEMBER_NOT_FOUND.text and not await self._cluster.was_removed(member_id):
+        except CallFailed as failed:
+            if failed.error.text == errors.MEMBER_NOT_FOUND.text and not await self._cluster.was_removed(member_id):
                 raise Refused(404, f"No such member: {member_id:x}") from failed
             raise Refused(*_conflict(failed)) from failed
         return Answer(204)
 
 
-def _conflict(failed: Failed) -> tuple[int, str]:
-    taken = TAKEN.get(failed.message)
+def _conflict(failed: CallFailed) -> tuple[int, str]:
+    taken = TAKEN.get(failed.error.text)
     return (409, taken) if taken else (500, INTERNAL)
 
 

@@ -11,11 +11,11 @@ from html import escape
 from typing import Final, TypeVar
 from urllib.parse import quote, unquote_to_bytes
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.asgi import App, BodyTooLarge, Receive, Scope, Send, read_body, respond
 from quorate.api.http.v2 import answers
 from quorate.api.http.v2.answers import Answer, GuardedPage, Page, Refused, Request
 from quorate.node import logs
+from quorate.wire.errors import CallFailed
 from quorate.wire.v2 import V2Error
 
 log = logs.named("v2")
@@ -75,8 +75,8 @@ class V2Api:
             body = await read_body(receive, self._body_bytes_max) if method in WITH_BODY else b""
         except BodyTooLarge:
             return answers.refusal(Refused(413, f"the body has more than {self._body_bytes_max} bytes"))
-        except Failed as slow:
-            return answers.refusal(Refused(408, slow.message))
+        except CallFailed as slow:
+            return answers.refusal(Refused(408, slow.error.text))
         headers = {name: value.decode("latin-1") for name, value in reversed(scope["headers"])}
         content_type, authorization = headers.get(b"content-type", ""), headers.get(b"authorization", "")
         common_name = scope.get("state", {}).get("common_name", "")
@@ -97,7 +97,7 @@ async def _outcome(answering: Awaitable[T], request: Request) -> T | Answer:
         return answers.refusal(refused)
     except V2Error as error:
         return answers.store_error(error)
-    except Failed as failed:
+    except CallFailed as failed:
         log.warn("v2 response error", method=request.method, path=request.path, error=str(failed))
         return answers.refusal(Refused(500, answers.INTERNAL))
 

@@ -21,7 +21,7 @@ class Figures(Protocol):
     started_at: datetime
 
     async def traffic(self) -> dict[str, Any]:
-        """See `consensus.metrics.traffic`. Raises Failed."""
+        """See `consensus.metrics.traffic`. Raises CallFailed."""
 
     def member_id(self) -> int: ...
 

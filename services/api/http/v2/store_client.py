@@ -9,10 +9,10 @@ from typing import Final
 from quorate.api.calls.dispatch import CallLimits
 from quorate.api.calls.gate import Gate
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import Cancel, Done, Failed, response_of
+from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors, system, v2
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.levels import V2_STORE
 from quorate.wire.messages import Op
 
@@ -64,21 +64,25 @@ class V2Store:
         self._waits -= 1
 
     async def _ask(self, lane: Lane, op: Op, body: bytes, when_answered: Callable[[], None] = lambda: None) -> bytes:
-        def start(done: Done) -> Cancel | None:
-            def answered(code: int, message: str, response: bytes) -> None:
-                when_answered()
-                done(code, message, response)
+        is_sent = False
 
-            return self._ring.add(lane, op, body, answered)
+        def start(done: Done) -> Cancel | None:
+            nonlocal is_sent
+
+            def answered(error: EtcdError | None, response: bytes) -> None:
+                when_answered()
+                done(error, response)
+
+            cancel = self._ring.add(lane, op, body, answered)
+            is_sent = True
+            return cancel
 
         try:
             self._limits.check_size(body)
             if lane is self._ring.writes:
-                await response_of(lambda done: self._gate.ask(V2_STORE, done, None, lambda: done(0, "", b"")))
+                await response_of(lambda done: self._gate.ask(V2_STORE, done, None, lambda: done(None, b"")))
             return await response_of(start)
-        except CallFailed as failed:  # nothing was sent
-            when_answered()
-            text = failed.error.text
-        except Failed as failed:
-            text = failed.message
-        raise v2.V2Error(v2.Ecode.RAFT_INTERNAL, text.encode())
+        except CallFailed as failed:
+            if not is_sent:
+                when_answered()
+            raise v2.V2Error(v2.Ecode.RAFT_INTERNAL, failed.error.text.encode()) from None

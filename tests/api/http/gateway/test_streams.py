@@ -14,6 +14,7 @@ from quorate.api.http.gateway import streams
 from quorate.api.http.gateway.application import Gateway
 from quorate.api.http.gateway.streams import Nesting
 from quorate.proto import rpc_pb2
+from quorate.wire import errors
 from tests.api.exchange import Exchange
 
 CREATED = rpc_pb2.WatchResponse(created=True, watch_id=3).SerializeToString()
@@ -48,7 +49,7 @@ def test_requests_are_passed_on_at_once_and_responses_are_lines() -> None:
         await until(lambda: call.half_closed)
         call.respond(CREATED)
         assert (await exchange.next())["more_body"]
-        call.done(0, "")
+        call.done(None)
         assert await exchange.next() == {"type": "http.response.body", "body": b""}
 
     call = stream(WATCH, script)
@@ -79,7 +80,7 @@ def test_a_client_that_disconnects_within_its_body_cancels_the_call() -> None:
 
 def test_an_error_before_the_first_response_has_its_http_status() -> None:
     async def script(exchange: Exchange, call: FakeStream) -> None:
-        call.done(14, "etcdserver: no leader")
+        call.done(errors.NO_LEADER)
         assert (await exchange.next())["status"] == 503
         error = json.loads((await exchange.next())["body"])["error"]
         assert (14, "etcdserver: no leader") == (error["code"], error["message"])
@@ -90,7 +91,7 @@ def test_an_error_before_the_first_response_has_its_http_status() -> None:
 def test_an_error_after_a_response_is_one_more_line() -> None:
     async def script(exchange: Exchange, call: FakeStream) -> None:
         call.respond(CREATED)
-        call.done(14, "etcdserver: no leader")
+        call.done(errors.NO_LEADER)
         assert (await exchange.next())["status"] == 200
         await exchange.next()
         last = await exchange.next()
@@ -139,7 +140,7 @@ def test_an_empty_body_is_an_empty_request_of_a_server_stream() -> None:
         call.respond(rpc_pb2.SnapshotResponse(blob=b"foo").SerializeToString())
         await exchange.next()
         assert (await exchange.next())["body"] == b'{"result":{"blob":"Zm9v"}}\n'
-        call.done(0, "")
+        call.done(None)
 
     assert stream("/v3/maintenance/snapshot", script).requests == [b""]
 
@@ -156,7 +157,7 @@ def test_a_client_that_does_not_read_pauses_the_call() -> None:
         assert call.paused
         exchange.reading.set()
         await until(lambda: not call.paused)
-        call.done(0, "")
+        call.done(None)
 
     stream("/v3/maintenance/snapshot", script)
 
@@ -179,7 +180,7 @@ def test_requests_of_a_client_that_does_not_read_wait() -> None:
         assert len(call.requests) <= 1  # this response was awaited already
         exchange.reading.set()
         await until(lambda: len(call.requests) == 10)
-        call.done(0, "")
+        call.done(None)
 
     stream("/v3/lease/keepalive", script)
 
@@ -204,7 +205,7 @@ def test_a_request_that_arrives_byte_by_byte_is_parsed_once(monkeypatch: pytest.
         for octet in b"".join(texts):
             exchange.send(bytes((octet,)))
         await until(lambda: len(call.requests) == len(texts))
-        call.done(0, "")
+        call.done(None)
 
     call = stream(WATCH, script)
     keys = [rpc_pb2.WatchRequest.FromString(request).create_request.key for request in call.requests]

@@ -13,6 +13,7 @@ from quorate.api.http.asgi import Message
 from quorate.api.http.front import Front
 from quorate.api.http.gateway.application import Gateway
 from quorate.proto import rpc_pb2
+from quorate.wire import errors
 from tests.api.exchange import within
 
 
@@ -62,7 +63,7 @@ def test_frames_are_requests_and_lines_are_frames() -> None:
         assert stream.metadata == {"authorization": "Bearer abc.7"}
         stream.respond(rpc_pb2.WatchResponse(created=True).SerializeToString())
         assert await socket.next() == {"type": "websocket.send", "text": '{"result":{"created":true}}'}
-        stream.done(14, "etcdserver: no leader")
+        stream.done(errors.NO_LEADER)
         assert json.loads((await socket.next())["text"])["error"]["message"] == "etcdserver: no leader"
         assert (await socket.next())["type"] == "websocket.close"
         await socket.end()

@@ -184,13 +184,13 @@ class FakeCluster:
     ) -> None:
         match method.rpartition("/")[2]:
             case "MemberAdd" if "http://a:2380" in (urls := rpc.MemberAddRequest.FromString(body).peerURLs):
-                done(errors.PEER_URL_EXIST.code, errors.PEER_URL_EXIST.text, b"")
+                done(errors.PEER_URL_EXIST, b"")
             case "MemberAdd":
-                done(0, "", rpc.MemberAddResponse(member=rpc.Member(ID=3, peerURLs=urls)).SerializeToString())
+                done(None, rpc.MemberAddResponse(member=rpc.Member(ID=3, peerURLs=urls)).SerializeToString())
             case _ if rpc.MemberRemoveRequest.FromString(body).ID == 1:
-                done(0, "", b"")
+                done(None, b"")
             case _:
-                done(errors.MEMBER_NOT_FOUND.code, errors.MEMBER_NOT_FOUND.text, b"")
+                done(errors.MEMBER_NOT_FOUND, b"")
 
 
 class SilentAboutUsers(FakeV2Store):

@@ -37,7 +37,7 @@ class RecordingRing:
         """Answer the oldest question. Returns its body."""
         await until(lambda: self.asked)
         _, body, done = self.asked.pop(0)
-        done(0, "", event.pack())
+        done(None, event.pack())
         return body
 
 
@@ -73,7 +73,7 @@ def test_a_request_that_is_not_carried_out_fails_with_the_reason() -> None:
             await store.do(Request(Method.PUT, b"/1" + b"/a" * 256))
         asking = asyncio.ensure_future(store.do(Request(Method.GET, b"/1/a")))
         await until(lambda: ring.asked)
-        ring.asked.pop()[2](errors.TIMEOUT.code, errors.TIMEOUT.text, b"")
+        ring.asked.pop()[2](errors.TIMEOUT, b"")
         with pytest.raises(V2Error, match="request timed out"):
             await within(asking)
 

@@ -7,7 +7,6 @@ from typing import Annotated, Final, Literal, Self
 from fastapi import Path
 from pydantic import Field, model_validator
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.models import Body, Model, Named
 from quorate.api.http.rest.names import joined, split
 from quorate.api.http.rest.routes.cluster import has_leader
@@ -16,7 +15,7 @@ from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import auth_pb2 as auth
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 from quorate.wire.ranges import OPEN_END, prefix_end
 
 TAG: Final = "Access"
@@ -254,16 +253,16 @@ async def _undone_if_rejected(undo: Callable[[], Awaitable[None]]) -> AsyncItera
     """Leave no half of a new user or role behind, so that the corrected request succeeds."""
     try:
         yield
-    except Failed as failed:
-        if failed.code in (Code.INVALID_ARGUMENT, Code.FAILED_PRECONDITION):
-            with suppress(Failed):  # the caller needs the first error
+    except CallFailed as failed:
+        if failed.error.code in (Code.INVALID_ARGUMENT, Code.FAILED_PRECONDITION):
+            with suppress(CallFailed):  # the caller needs the first error
                 await undo()
         raise
 
 
 def _hashable(password: str) -> str:
     if len(password.encode()) > PASSWORD_BYTES_MAX:
-        raise Failed(Code.INVALID_ARGUMENT, f"password: may have {PASSWORD_BYTES_MAX} bytes")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, f"password: may have {PASSWORD_BYTES_MAX} bytes")
     return password
 
 

@@ -6,14 +6,13 @@ from typing import Annotated, Final, Literal
 from fastapi import Query
 from pydantic import Field
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest import past
 from quorate.api.http.rest.models import NEXT, PARTIAL, REVISION, Difference, Model, Named, Version
 from quorate.api.http.rest.names import Delimiter, KeyOfPath, Prefix, pack_start, split, start_of, text_of
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
 from quorate.proto import explore_pb2 as explore
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 TAG: Final = "Explore"
 CHILDREN_MAX: Final = 5000
@@ -146,7 +145,9 @@ async def read_tree(
     children: list[Child] = []
     if revision:
         if deleted:
-            raise Failed(Code.INVALID_ARGUMENT, "deleted=true lists keys that are missing now: leave out revision")
+            raise CallFailed.of(
+                Code.INVALID_ARGUMENT, "deleted=true lists keys that are missing now: leave out revision"
+            )
         question.limit = limit
         async with store.alone(store.services.summing):
             answer = await past.tree(store, question, revision)
@@ -186,7 +187,7 @@ async def search(
 ) -> Hits:
     words = [word.encode(errors="replace") for word in dict.fromkeys(q.split())]
     if not 0 < len(words) <= WORDS_MAX:
-        raise Failed(Code.INVALID_ARGUMENT, f"q has {len(words)} words: give 1 to {WORDS_MAX}")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, f"q has {len(words)} words: give 1 to {WORDS_MAX}")
     find = _search_values if where == "values" else _search_keys
     return await find(store, words, prefix, limit, seconds, start_of(cursor))
 
@@ -221,7 +222,9 @@ async def _search_values(
     store: Store, words: list[bytes], prefix: bytes, limit: int, seconds: float, start: bytes
 ) -> Hits:
     if start and not (start.isdigit() and len(start) <= 19 and int(start) < 2**63):
-        raise Failed(Code.INVALID_ARGUMENT, "cursor is not from a search in values: use `next` of the last answer")
+        raise CallFailed.of(
+            Code.INVALID_ARGUMENT, "cursor is not from a search in values: use `next` of the last answer"
+        )
     question = explore.FindValues(
         prefix=prefix, words=words, limit=limit, time_ms=max(1, int(seconds * 1000)), below=int(start or b"0")
     )
@@ -248,7 +251,7 @@ async def read_history(
 ) -> KeyHistory:
     answer = await store.explore(history=explore.History(key=key, below=before, limit=limit, values=values))
     if not answer.versions and not before:
-        raise Failed(Code.NOT_FOUND, f"no history of key {text_of(key)}")
+        raise CallFailed.of(Code.NOT_FOUND, f"no history of key {text_of(key)}")
     return KeyHistory(
         **split("key", key),
         revision=answer.revision,
@@ -269,7 +272,7 @@ async def compare(
     cursor: Cursor = "",
 ) -> Differences:
     if until and since > until:
-        raise Failed(Code.INVALID_ARGUMENT, f"since={since} has to be before until={until}")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, f"since={since} has to be before until={until}")
     question = explore.Differences(
         key=prefix, prefix=True, since=since, until=until, limit=limit, values=values, start=start_of(cursor)
     )

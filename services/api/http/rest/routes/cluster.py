@@ -13,7 +13,6 @@ from typing import Annotated, Final, TypeVar
 from fastapi import Path
 from pydantic import Field
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest import findings, peers
 from quorate.api.http.rest.findings import Finding, Member, Samples
 from quorate.api.http.rest.models import REVISION, Body, Model
@@ -24,7 +23,7 @@ from quorate.api.metrics import activity
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 A = TypeVar("A")
 DETAIL_S: Final = 2.0  # for a part of the diagnosis that may be missing
@@ -133,8 +132,8 @@ async def move_leader(store: Writer, member: Id) -> None:
     try:
         request = rpc.MoveLeaderRequest(targetID=int(member, 16))
         await store.call("Maintenance/MoveLeader", request, rpc.MoveLeaderResponse)
-    except Failed as failed:
-        if failed.message != errors.NOT_LEADER.text:
+    except CallFailed as failed:
+        if failed.error.text != errors.NOT_LEADER.text:
             raise
         raise Problem(409, "not-leader", "only the leader hands leadership over: ask it", Code.ABORTED) from None
 
@@ -197,7 +196,7 @@ async def _if_available(asking: Awaitable[A]) -> A | None:
     """None if a process hangs or is too old, or if the caller lacks the permission."""
     try:
         return await asyncio.wait_for(asking, DETAIL_S)
-    except (Failed, TimeoutError):
+    except (CallFailed, TimeoutError):
         return None
 
 

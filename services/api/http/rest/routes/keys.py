@@ -12,7 +12,6 @@ from typing import Annotated, Any, Final
 from fastapi import Query, Request
 from fastapi.responses import JSONResponse, Response
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest import deletion, json_text, models
 from quorate.api.http.rest.conditions import ANY, Conditions, revisions_of, tag_of
 from quorate.api.http.rest.models import Deleted, Page, Pair, Stored, Who
@@ -31,7 +30,7 @@ from quorate.api.http.rest.routing import LARGE_BODY, Conditional, api_router, c
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 from quorate.wire.ranges import prefix_end
 
 TAG: Final = "Keys"
@@ -126,17 +125,19 @@ async def store_key(
 ) -> Response:
     value = await request.body()
     if not value and not {"content-length", "transfer-encoding"} & set(request.headers):
-        raise Failed(Code.INVALID_ARGUMENT, "the value is missing; send it as the body, an empty one with `curl -d ''`")
+        raise CallFailed.of(
+            Code.INVALID_ARGUMENT, "the value is missing; send it as the body, an empty one with `curl -d ''`"
+        )
     granted = 0
     if ttl:
         if int(lease, 16):
-            raise Failed(Code.INVALID_ARGUMENT, "lease and ttl exclude each other")
+            raise CallFailed.of(Code.INVALID_ARGUMENT, "lease and ttl exclude each other")
         answer = await store.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=ttl), rpc.LeaseGrantResponse)
         granted = answer.ID
     put = rpc.PutRequest(key=key, value=value, lease=granted or lease_id(lease), prev_kv=True)
     try:
         stored = await _put(store, conditions, put)
-    except Failed:
+    except CallFailed:
         if granted:
             await store.call("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=granted), rpc.LeaseRevokeResponse)
         raise
@@ -217,7 +218,7 @@ async def delete_keys(
 
 
 async def _guarded(store: Store, key: bytes, conditions: Conditions, operation: rpc.RequestOp) -> rpc.TxnResponse:
-    """Run the operation in one transaction with the conditions. Raises Failed if they are false."""
+    """Run the operation in one transaction with the conditions. Raises CallFailed if they are false."""
     read = rpc.RangeRequest(key=key, keys_only=True)
 
     def compare(result: rpc.Compare.CompareResult.ValueType, revision: int) -> rpc.Compare:
@@ -244,8 +245,8 @@ async def _guarded(store: Store, key: bytes, conditions: Conditions, operation: 
     raise precondition_failed(conditions, None, exists=False) if operation.HasField("request_put") else _absent(key)
 
 
-def _absent(key: bytes) -> Failed:
-    return Failed(Code.NOT_FOUND, f"no key {text_of(key)}")
+def _absent(key: bytes) -> CallFailed:
+    return CallFailed.of(Code.NOT_FOUND, f"no key {text_of(key)}")
 
 
 async def _present(store: Store, request: rpc.RangeRequest) -> kv_pb2.KeyValue:

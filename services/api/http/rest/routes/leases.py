@@ -8,7 +8,6 @@ from typing import Annotated, Final, NamedTuple, TypeVar
 from fastapi import Path, Query
 from pydantic import Field
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.models import REVISION, Body, Model, Named
 from quorate.api.http.rest.names import lease_id, lease_text, split
 from quorate.api.http.rest.routes.keys import TTL_MAX
@@ -16,6 +15,7 @@ from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
+from quorate.wire.errors import CallFailed, EtcdError
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -93,9 +93,9 @@ async def read_lease(store: Reader, lease: Id) -> Lease:
 async def renew_lease(store: Writer, lease: Id) -> Lease:
     answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
-    def done(code: int, message: str) -> None:
+    def done(error: EtcdError | None) -> None:
         if not answer.done():
-            answer.set_exception(Failed(code, message))
+            answer.set_exception(CallFailed(error or errors.STOPPED))
 
     def respond(response: bytes) -> None:
         if not answer.done():
@@ -152,8 +152,8 @@ async def if_permitted(asking: Awaitable[B]) -> B | None:
     """The answer; None if the caller lacks a permission."""
     try:
         return await asking
-    except Failed as failed:
-        if failed.message != errors.PERMISSION_DENIED.text:
+    except CallFailed as failed:
+        if failed.error.text != errors.PERMISSION_DENIED.text:
             raise
         return None
 
@@ -168,5 +168,5 @@ def _lease(found: rpc.LeaseTimeToLiveResponse, keys_max: int | None) -> Lease:
     )
 
 
-def _absent() -> Failed:
-    return Failed(errors.LEASE_NOT_FOUND.code, errors.LEASE_NOT_FOUND.text)
+def _absent() -> CallFailed:
+    return CallFailed(errors.LEASE_NOT_FOUND)

@@ -13,14 +13,13 @@ from fastapi import Query, Request
 from fastapi.responses import PlainTextResponse, Response
 from pydantic import Field
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.models import Model
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader
 from quorate.node.process import profiler
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 PARTS: Final = ("api", "consensus", "storage", "watch")
 MEASURED_S: Final = 0.2  # interval for the measurement of CPU load
@@ -90,7 +89,7 @@ async def profile(
 async def processes(run_path: Path | None) -> list[Process]:
     """All processes with their load, which takes a moment to measure."""
     if run_path is None:
-        raise Failed(Code.UNAVAILABLE, "this api process runs without a node")
+        raise CallFailed.of(Code.UNAVAILABLE, "this api process runs without a node")
     names = [(part, 0) for part in PARTS]
     names += await asyncio.to_thread(_more_workers, run_path)
     first = await asyncio.gather(*(_load(run_path, *name) for name in names))

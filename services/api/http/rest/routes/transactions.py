@@ -9,7 +9,6 @@ from typing import Any, Final, Literal, Self
 
 from pydantic import Field, model_validator
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.budget import MIB, PAGE_BYTES
 from quorate.api.http.rest.models import REVISION, Body, Model, Pair
 from quorate.api.http.rest.names import joined, lease_id
@@ -18,7 +17,7 @@ from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import Store, Writer
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 from quorate.wire.ranges import prefix_end
 
 LEASE: Final = "^[0-9a-fA-F]{1,16}$"
@@ -63,7 +62,7 @@ class Condition(Body):
         compare = rpc.Compare
         key = joined("key", self.key, self.key_base64)
         if not key:
-            raise Failed(Code.INVALID_ARGUMENT, "a condition has no key")
+            raise CallFailed.of(Code.INVALID_ARGUMENT, "a condition has no key")
         found = compare(key=key, result=_RESULTS[self.op])
         if self.exists is not None:
             found.target, found.version = compare.VERSION, 0
@@ -109,7 +108,7 @@ class Operation(Body):
         text = getattr(self, name)
         key = joined(name, None, text) if self.base64 else joined(name, text, None)
         if not key:
-            raise Failed(Code.INVALID_ARGUMENT, f"{name} has no key")
+            raise CallFailed.of(Code.INVALID_ARGUMENT, f"{name} has no key")
         end = prefix_end(key) if name.endswith("_prefix") else b""
         if name == "put":
             value = joined("value", self.value, self.value_base64) or b""
@@ -162,7 +161,7 @@ class Outcome(Model):
 )
 async def transact(store: Writer, wanted: Transaction) -> Outcome:
     if max(len(wanted.conditions), len(wanted.then), len(wanted.otherwise)) > store.services.txn_ops_max:
-        raise Failed(errors.TOO_MANY_OPS.code, errors.TOO_MANY_OPS.text)
+        raise CallFailed(errors.TOO_MANY_OPS)
     request = rpc.TxnRequest(
         compare=[condition.compare() for condition in wanted.conditions],
         success=[operation.request() for operation in wanted.then],

@@ -11,7 +11,6 @@ from typing import Final, Self
 
 from pydantic import Field, model_validator
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest.budget import PAGE_BYTES, json_bytes
 from quorate.api.http.rest.models import PARTIAL, Body, Difference, Model, Named, Problem
 from quorate.api.http.rest.names import joined, split, text_of
@@ -23,7 +22,7 @@ from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from quorate.wire.errors import Code, http_status
+from quorate.wire.errors import CallFailed, Code, http_status
 from quorate.wire.ranges import OPEN_END
 
 KEYS_MAX: Final = 10_000  # restored by one request
@@ -121,9 +120,9 @@ async def _changes(store: Store, wanted: Undo, since: int) -> tuple[Batch, int, 
     key = joined("key", wanted.key, wanted.key_base64)
     prefix = joined("prefix", wanted.prefix, wanted.prefix_base64)
     if key is not None and prefix is not None:
-        raise Failed(Code.INVALID_ARGUMENT, "key and prefix exclude each other")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, "key and prefix exclude each other")
     if key == b"":
-        raise Failed(errors.EMPTY_KEY.code, errors.EMPTY_KEY.text)
+        raise CallFailed(errors.EMPTY_KEY)
     question = explore.Differences(
         key=key or prefix or b"", prefix=key is None, since=since, until=wanted.revision or 0
     )
@@ -170,11 +169,11 @@ async def _preview(store: Store, batches: list[Batch], since: int, undone: Undon
 
 
 async def _check(store: Store, wanted: Undo, batches: list[Batch], revision: int) -> None:
-    """Raise Failed for all that would stop the undo halfway, as far as it is known before."""
+    """Raise CallFailed for all that would stop the undo halfway, as far as it is known before."""
     pending = [each for batch in batches for each in batch]
     if wanted.to is not None and wanted.previewed is not None:
         if wanted.previewed > revision:
-            raise Failed(errors.FUTURE_REV.code, errors.FUTURE_REV.text)
+            raise CallFailed(errors.FUTURE_REV)
         if newer := [each.key for each in pending if each.after.revision > wanted.previewed]:
             raise _refused(newer, 0)
     if len(batches) < 2:  # one transaction is whole by itself
@@ -184,7 +183,7 @@ async def _check(store: Store, wanted: Undo, batches: list[Batch], revision: int
     async for each in store.budget.paced(() if grants.root else pending):
         position = bisect_right(firsts, each.key)
         if not position or OPEN_END != grants.writable[position - 1].range_end <= each.key:
-            raise Failed(errors.PERMISSION_DENIED.code, errors.PERMISSION_DENIED.text)
+            raise CallFailed(errors.PERMISSION_DENIED)
     if newer := [key for batch in batches for key in await _changed(store, batch)]:
         raise _refused(newer, 0)
 
@@ -196,12 +195,12 @@ async def _restore(store: Store, batches: list[Batch], since: int, revision: int
         try:
             answer = await store.txn(_restoring(batch, await _read(store, batch, since)))
             newer = [] if answer.succeeded else await _changed(store, batch)
-        except Failed as failed:
+        except CallFailed as failed:
             if not restored:
                 raise
-            detail = f"{failed.message}; at least {restored} keys were put back before that"
+            detail = f"{failed.error.text}; at least {restored} keys were put back before that"
             facts = {"partial": True, "restored": restored}
-            raise Refusal(http_status(failed.code), kind_of(failed), detail, failed.code, **facts) from None
+            raise Refusal(http_status(failed.error.code), kind_of(failed), detail, failed.error.code, **facts) from None
         if not answer.succeeded:
             raise _refused(newer or [each.key for each in batch], restored)
         restored += len(batch)

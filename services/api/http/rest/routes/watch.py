@@ -12,7 +12,6 @@ from typing import Annotated, Any, Final
 from fastapi import Header, Query, Request
 from fastapi.responses import Response, StreamingResponse
 
-from quorate.api.calls.protocols import Failed
 from quorate.api.http.rest import models
 from quorate.api.http.rest.budget import json_bytes
 from quorate.api.http.rest.models import Model, Who
@@ -24,7 +23,7 @@ from quorate.api.http.rest.watchers import ended, watching
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 from quorate.wire.ranges import prefix_end
 
 PROGRESS_S: Final = 15.0  # interval of progress events, which keep a connection alive and `since` current
@@ -95,11 +94,11 @@ async def watch(
     """
     if last_event_id is not None:
         if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) < 13):
-            raise Failed(Code.INVALID_ARGUMENT, "Last-Event-ID has to be a revision")
+            raise CallFailed.of(Code.INVALID_ARGUMENT, "Last-Event-ID has to be a revision")
         since, initial = int(last_event_id), False
     only = query_bytes(request, "key")
     if only == b"":
-        raise Failed(Code.INVALID_ARGUMENT, "key is empty: name a key, or leave it out to follow all keys")
+        raise CallFailed.of(Code.INVALID_ARGUMENT, "key is empty: name a key, or leave it out to follow all keys")
     whole = (only, b"") if only else (prefix or b"\0", prefix_end(prefix))
     ranges = await _readable(store, whole, since)
     following = Following(store, ranges, ranges != [whole], previous, values, who)
@@ -130,8 +129,8 @@ class Following:
         self._who = who
 
     async def events(self, since: int | None, initial: bool) -> AsyncIterator[Event]:
-        """Endless events, beginning with `hello` once the caller's permission is checked. Raises Failed when the watch
-        ends.
+        """Endless events, beginning with `hello` once the caller's permission is checked. Raises CallFailed when the
+        watch ends.
         """
         is_welcome = False
         if initial:
@@ -277,9 +276,11 @@ async def _streamed(following: Following, since: int | None, initial: bool, medi
         try:
             async for event in events:
                 yield write(event)
-        except Failed as failed:
-            kind = failed.kind if isinstance(failed, Problem) else Code(failed.code).name.lower().replace("_", "-")
-            yield write({"type": "problem", "problem": TYPE + kind, "detail": failed.message})
+        except CallFailed as failed:
+            kind = (
+                failed.kind if isinstance(failed, Problem) else Code(failed.error.code).name.lower().replace("_", "-")
+            )
+            yield write({"type": "problem", "problem": TYPE + kind, "detail": failed.error.text})
         finally:
             await events.aclose()  # type: ignore[attr-defined]  # it is a generator
 

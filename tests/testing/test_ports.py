@@ -6,7 +6,7 @@ import sys
 
 from quorate.testing import ports
 
-CLAIM = "import sys; from harness import ports; sys.exit(ports._claim(int(sys.argv[1])))"
+CLAIM = "import sys; from quorate.testing import ports; sys.exit(ports._claim(int(sys.argv[1])))"
 
 
 def is_given(port: int) -> bool:
@@ -20,7 +20,7 @@ def test_a_port_is_chosen_once() -> None:
 
 
 def test_a_port_is_not_given_to_another_process_while_this_one_lives() -> None:
-    code = "import sys; from harness import ports; print(ports.free_port(), flush=True); sys.stdin.read()"
+    code = "import sys; from quorate.testing import ports; print(ports.free_port(), flush=True); sys.stdin.read()"
     with subprocess.Popen(
         [sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as other:
