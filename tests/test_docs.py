@@ -178,7 +178,7 @@ def test_the_limits_of_the_threat_model_match_the_code() -> None:
         "answers that wait for a client": f"{grpc_connection.HOLD_BYTES // mib} MiB",
         "unfinished requests and waiting answers": f"{grpc_connection.HELD_BYTES_MAX // mib // 1024} GiB",
         "streams of a worker": f"{grpc_connection.STREAMS_MAX:,}",
-        "Watch requests whose permission": f"{watch_stream.ASKED_MAX}, {watch.ASKED_MAX:,}",
+        "Watch requests whose permission": f"{watch_stream.CHECKS_MAX}, {watch.CHECKS_MAX:,}",
         "watchers of a worker": f"{watches.PLACES_MAX:,}",
         "calls of a worker without": f"{ring.WAITING_MAX:,}",
         "locks and campaigns": f"{recipes.CALLS_MAX:,}",

@@ -16,8 +16,8 @@ from quorate.api.calls.identities import Callers
 from quorate.api.calls.node_view import Report
 from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
-from quorate.api.calls.stamps import Recording
-from quorate.api.calls.this_node import Fellows, ThisNode
+from quorate.api.calls.stamps import Stamper
+from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.api.calls.watches import Watches
 from quorate.api.concurrency.election import Election
 from quorate.api.concurrency.lock import Lock
@@ -68,7 +68,7 @@ GRPC_OVERHEAD_BYTES: Final = 512 * 1024  # etcd: overhead of a gRPC message beyo
 def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
     """Collect every method that this worker answers."""
     if config.record_changes:
-        Recording(ring)
+        Stamper(ring)
     limits = CallLimits(config.max_request_bytes, config.max_txn_ops)
     tokens = make_tokens(config)
     callers = Callers(ring, tokens, config.auth_token_ttl)
@@ -150,8 +150,8 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
         timing.warn_of_slow(calls, config.warning_unary_request_duration / 1000)
     message_bytes_max = config.max_request_bytes + GRPC_OVERHEAD_BYTES
     gateway = Gateway(calls, message_bytes_max) if config.enable_grpc_gateway else None
-    fellows = Fellows(ring, lifecycle.worker_number(), config.api_workers, lambda: metrics().text())
-    this_node = ThisNode(ring, calls, fellows)
+    other_workers = OtherWorkers(ring, lifecycle.worker_number(), config.api_workers, lambda: metrics().text())
+    this_node = ThisNode(ring, calls, other_workers)
     Sampler(ring, lifecycle.worker_number())
     if config.enable_v2 and lifecycle.worker_number() == 0:
         warn_of_v2(ring, calls)
@@ -163,14 +163,14 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
 
     def make_pages() -> App:
         from quorate.api.http.pages import make_pages
-        from quorate.api.http.rest.explorer import Exploring
+        from quorate.api.http.rest.explorer import RingExplorer
         from quorate.api.http.rest.store import Services
 
         services = Services(
             calls,
             this_node,
             message_bytes_max,
-            Exploring(ring, calls),
+            RingExplorer(ring, calls),
             config.max_txn_ops,
             config.console,
             config.run_path,

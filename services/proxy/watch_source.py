@@ -88,7 +88,7 @@ class Source:
             self._remove(feed)
             self._ask(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=feed.number)))
 
-    def ask_progress(self) -> None:
+    def request_progress(self) -> None:
         """Request a progress notification for all clients."""
         self._ask(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
 

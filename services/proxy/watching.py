@@ -236,13 +236,13 @@ class Conversation:
         self._awaited = {place.source for place in self._places.values() if not place.source.is_over}
         self._least = None
         for source in self._awaited:
-            source.ask_progress()
+            source.request_progress()
 
     def _follow(self, source: Source) -> None:
         """Include a new watcher in a pending progress request."""
         if self._awaited and source not in self._awaited:
             self._awaited.add(source)
-            source.ask_progress()
+            source.request_progress()
 
     async def _now(self, create: rpc.WatchCreateRequest) -> rpc.ResponseHeader | None:
         """The store's current state, if the caller may read the range. Otherwise None: the member then rejects the

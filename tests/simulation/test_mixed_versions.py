@@ -61,7 +61,7 @@ def use(cluster: SimCluster, node: SimNode) -> EtcdError | None:
         def done(error: EtcdError | None, _body: bytes) -> None:
             answers.append(error)
 
-        Gate(ring).ask(levels.V2_STORE, done, None, lambda: ring.add(ring.writes, Op.PUT, body, done))
+        Gate(ring).require(levels.V2_STORE, done, None, lambda: ring.add(ring.writes, Op.PUT, body, done))
 
     node.api.process.at(cluster.world.now, ask)
     assert cluster.world.run(cluster.world.now + 20 * SECOND, lambda: bool(answers))

@@ -33,23 +33,23 @@ class Waiter:
         self.keys: list[tuple[bytes, int]] = []
         self.synced = 0
 
-    def told_events(self, interest: Interest, response: Response) -> None:
+    def on_events(self, interest: Interest, response: Response) -> None:
         for event in rpc_pb2.WatchResponse.FromString(response.events).events:
             self.keys.append((event.kv.key, event.kv.mod_revision))
 
-    def told_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
+    def on_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
         self.synced += 1
 
-    def told_behind(self, interest: Interest) -> None:
+    def on_behind(self, interest: Interest) -> None:
         pass
 
-    def told_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
+    def on_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
         raise AssertionError("nobody asked")
 
-    def told_compacted(self, interest: Interest, compact_revision: int) -> None:
+    def on_compacted(self, interest: Interest, compact_revision: int) -> None:
         self.keys.append((b"compacted", compact_revision))
 
-    def told_progress(self, revision: int, by_client: bool) -> None:
+    def on_progress(self, revision: int, by_client: bool) -> None:
         pass
 
     def census(self) -> Census:

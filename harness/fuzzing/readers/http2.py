@@ -169,7 +169,7 @@ def _answer(said: bytes, cut: int) -> None:
             _answer_event(server, event)
         now += 0.5
         server.tick(now)
-        server.sender.take_unblocked()
+        server.sender.pop_unblocked()
         output += server.sender.output()
     split_frames(output)
     server.drain()

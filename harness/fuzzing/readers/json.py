@@ -14,6 +14,7 @@ from harness.fuzzing.octets import Octets
 from quorate.api.http.gateway.answers import error_body, error_line
 from quorate.api.http.gateway.json_codec import BadJson, Decoder, encoder, pieces
 from quorate.api.http.gateway.routes import ROUTES
+from quorate.wire.errors import EtcdError
 
 TYPES: Final = [
     descriptor
@@ -77,7 +78,8 @@ def _read(descriptor: Descriptor, text: bytes) -> bool:
     try:
         ours = DECODERS[descriptor.full_name].message(text)
     except BadJson as bad:
-        for answer in (error_body(3, f"Failed to decode request: {bad}"), error_line(3, str(bad))):
+        error = EtcdError.of(3, f"Failed to decode request: {bad}")
+        for answer in (error_body(error), error_line(error)):
             json.loads(answer)
         return False
     ours.SerializeToString()

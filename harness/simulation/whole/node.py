@@ -24,7 +24,7 @@ from harness.simulation.whole.system.world import MS, SECOND, Clock, Died, Proce
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
-from quorate.api.calls.stamps import Recording
+from quorate.api.calls.stamps import Stamper
 from quorate.api.calls.watches import Watches
 from quorate.consensus.log.wal import NoSpace
 from quorate.consensus.log.wal_format import DamagedLog
@@ -386,7 +386,7 @@ class ApiHost:
         ring.on_open(Part.WATCH, lambda _hello: watches.opened(send))
         self.callers = Callers(ring, self.node.cluster.signer, config.auth_token_ttl)
         if config.record_changes:
-            Recording(ring)
+            Stamper(ring)
         self.ring, self.watches = ring, watches
 
     @property

@@ -182,7 +182,7 @@ class Calls:
             return route.start(body, context, done, expires_at)
         waiting = Deferred()
 
-        def go_on(error: EtcdError | None) -> None:
+        def proceed(error: EtcdError | None) -> None:
             if waiting.is_cancelled:
                 return
             if error:
@@ -193,7 +193,7 @@ class Calls:
             except Exception as reason:  # as in `start`
                 done(faults.outcome(reason), b"")
 
-        self.callers.ask(context, go_on)
+        self.callers.look_up(context, proceed)
         return waiting.cancel
 
     def stream(

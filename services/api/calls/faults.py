@@ -38,15 +38,15 @@ def report(error: BaseException, **fields: object) -> EtcdError:
     return errors.INTERNAL_FAULT
 
 
-def after(done: Done, go_on: Callable[[], object]) -> Done:
-    """A callback that calls `go_on` after a success, and passes an error to `done`. `go_on` may raise CallFailed."""
+def after(done: Done, proceed: Callable[[], object]) -> Done:
+    """Calls `proceed` after a success, and passes an error to `done`. `proceed` may raise CallFailed."""
 
     def checked(error: EtcdError | None, _answer: bytes) -> None:
         if error:
             done(error, b"")
             return
         try:
-            go_on()
+            proceed()
         except CallFailed as failed:
             done(failed.error, b"")
 

@@ -22,12 +22,12 @@ class Gate:
         role = self._ring.role
         return role is not None and role.level >= feature.level
 
-    def ask(self, feature: Feature, done: Done, expires_at: float | None, go_on: Callable[[], object]) -> None:
-        """Call `go_on` if the feature may be used now, else `done` with an error that names the members in the way.
+    def require(self, feature: Feature, done: Done, expires_at: float | None, proceed: Callable[[], object]) -> None:
+        """Call `proceed` if the feature may be used now, else `done` with an error that names the members in the way.
 
-        `go_on` may raise CallFailed.
+        `proceed` may raise CallFailed.
         """
         if self.allows(feature):
-            go_on()
+            proceed()
             return
-        self._ring.call(ClusterOp.LEVEL, bytes((feature.level,)), after(done, go_on), expires_at)
+        self._ring.call(ClusterOp.LEVEL, bytes((feature.level,)), after(done, proceed), expires_at)

@@ -70,7 +70,7 @@ class Callers:
         self._verifier = verifier
         self._interval_s = JWT_CHECK_S if verifier is not None else token_ttl_s / REFRESHES
         self._sessions: dict[str, Session] = {}
-        self._asking: dict[str, list[tuple[Claim, Then]]] = {}
+        self._lookups: dict[str, list[tuple[Claim, Then]]] = {}
         self._waiting = 0  # waiting calls, for all tokens
         self._is_ticking = False
         ring.on_open(Part.STORAGE, self._on_state)
@@ -91,7 +91,7 @@ class Callers:
         if known:
             then(None)
         else:
-            self.ask(claim, then)
+            self.look_up(claim, then)
 
     def recognize(self, claim: Claim) -> bool:
         """Set the identity of `claim` if it is known here. False: storage has to be asked. Raises CallFailed for an
@@ -112,10 +112,10 @@ class Callers:
         session.is_used = True
         return self._settle(claim, session.identity)
 
-    def ask(self, claim: Claim, then: Then) -> None:
+    def look_up(self, claim: Claim, then: Then) -> None:
         """Ask storage for the user of the token. `then` is called from the event loop."""
         token = (claim.token or "").removeprefix(BEARER)
-        waiting = self._asking.get(token)
+        waiting = self._lookups.get(token)
         if self._waiting >= WAITING_MAX:
             then(errors.TOO_MANY_REQUESTS)
         elif waiting is not None:
@@ -125,8 +125,8 @@ class Callers:
             then(errors.INVALID_AUTH_TOKEN)
         else:
             self._waiting += 1
-            self._asking[token] = [(claim, then)]
-            self._ask_storage(token, is_first=True)
+            self._lookups[token] = [(claim, then)]
+            self._query_storage(token, is_first=True)
 
     # --- parts -------------------------------------------------------------------------------------------------------
 
@@ -152,7 +152,7 @@ class Callers:
             self._is_ticking = True
             self._ring.at(self._ring.now() + self._interval_s, self._tick)
 
-    def _ask_storage(self, token: str, is_first: bool) -> None:
+    def _query_storage(self, token: str, is_first: bool) -> None:
         """Ask for this member's applied state first. If that does not know the token, ask again behind all ordered
         commands, as the token may be new.
         """
@@ -164,13 +164,13 @@ class Callers:
 
     def _on_answer(self, token: str, is_first: bool, error: EtcdError | None, identity: bytes) -> None:
         if error == errors.INVALID_AUTH_TOKEN and is_first and _has_simple_form(token):
-            self._ask_storage(token, is_first=False)
+            self._query_storage(token, is_first=False)
             return
         if not error:
             self._remember(token, Session(identity))
-        asked = self._asking.pop(token, [])
-        self._waiting -= len(asked)
-        for claim, then in asked:
+        claims = self._lookups.pop(token, [])
+        self._waiting -= len(claims)
+        for claim, then in claims:
             if not error:
                 self._settle(claim, identity)
             then(error)

@@ -67,13 +67,13 @@ class Waiting:
 class Lane:
     """Commands of one kind on their way to one neighbour."""
 
-    __slots__ = ("bytes", "channel", "full", "is_patient", "kind", "open", "sent_as", "stamp", "unsent_bytes")
+    __slots__ = ("bytes", "channel", "full", "is_untimed", "kind", "open", "sent_as", "stamp", "unsent_bytes")
 
-    def __init__(self, kind: Kind, channel: Channel, is_patient: bool = False) -> None:
+    def __init__(self, kind: Kind, channel: Channel, is_untimed: bool = False) -> None:
         self.kind = int(kind)
         self.sent_as = int(kind)
         self.channel = channel
-        self.is_patient = is_patient  # answers may take minutes: only the client's own deadline ends the wait
+        self.is_untimed = is_untimed  # answers may take minutes: only the client's own deadline ends the wait
         self.stamp: Callable[[], bytes] | None = None  # bytes in front of each chunk: see `recording`
         self.open: Waiting | None = None  # the chunk that still accepts commands
         self.full: list[Waiting] = []  # complete chunks that are not sent yet

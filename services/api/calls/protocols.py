@@ -33,18 +33,18 @@ class Certified(dict[str, str]):
         return True
 
 
-_TAKES_PARTS: Final = "takes_parts"  # attribute of a function
+_ACCEPTS_PARTS: Final = "accepts_parts"  # attribute of a function
 
 
-def taking_parts(method: Method) -> Method:
-    """Decorator for a method that `takes_parts` shall recognize in a `partial`."""
-    vars(method)[_TAKES_PARTS] = True
+def accepting_parts(method: Method) -> Method:
+    """Decorator for a method that `accepts_parts` shall recognize in a `partial`."""
+    vars(method)[_ACCEPTS_PARTS] = True
     return method
 
 
-def takes_parts(done: Done) -> TypeGuard[DoneInParts]:
+def accepts_parts(done: Done) -> TypeGuard[DoneInParts]:
     """Whether `done` also accepts a large response in parts. Joining them would take as long as sending them."""
-    return getattr(getattr(done, "func", None), _TAKES_PARTS, False)
+    return getattr(getattr(done, "func", None), _ACCEPTS_PARTS, False)
 
 
 class UnaryCalls(Protocol):

@@ -26,7 +26,7 @@ log = logs.named()
 START_CHECK_S: Final = 0.01  # until consensus and storage are connected, and for START_S after that
 START_S: Final = 5.0
 CHECK_S: Final = 0.1
-ASK_AGAIN_S: Final = 0.5  # a read may be lost with a leader; an earlier one still counts if it succeeds late
+RETRY_S: Final = 0.5  # a read may be lost with a leader; an earlier one still counts if it succeeds late
 COMPLAIN_S: Final = 10.0  # between two log lines about the wait
 
 
@@ -35,7 +35,7 @@ async def wait_joined(ring: Ring, timeout_s: float = inf) -> None:
     while not ring.is_ready:  # noqa: ASYNC110 - the ring has no event for it
         await asyncio.sleep(START_CHECK_S)
     began = complained_at = ring.now()
-    asked_at = -inf
+    sent_at = -inf
     answered = asyncio.Event()
 
     def done(error: EtcdError | None, _response: bytes) -> None:
@@ -51,8 +51,8 @@ async def wait_joined(ring: Ring, timeout_s: float = inf) -> None:
         if now - complained_at >= COMPLAIN_S:
             complained_at = now
             log.warn("waiting to join the cluster; gRPC is not served yet", has_leader=ring.has_leader)
-        if ring.has_leader and ring.role is not None and ring.role.is_published and now - asked_at >= ASK_AGAIN_S:
-            asked_at = now
+        if ring.has_leader and ring.role is not None and ring.role.is_published and now - sent_at >= RETRY_S:
+            sent_at = now
             with suppress(CallFailed):  # too many requests; the next attempt follows
                 ring.add(ring.reads, Op.PERMISSION, bytes((Need.ADMIN,)), done, identity=NODE)  # reads no key
         with suppress(TimeoutError):

@@ -23,7 +23,7 @@ from typing import Final
 
 from quorate.api.calls.faults import answer_error, answer_fault, answer_in_parts, answer_one
 from quorate.api.calls.lanes import Lane, Waiting
-from quorate.api.calls.protocols import Cancel, Done, takes_parts
+from quorate.api.calls.protocols import Cancel, Done, accepts_parts
 from quorate.node import logs
 from quorate.wire import errors, messages, system
 from quorate.wire.errors import CallFailed, EtcdError
@@ -35,7 +35,7 @@ log = logs.named("timing")
 Handler = Callable[[bytes], None]
 
 REQUEST_TIMEOUT_S: Final = 5.0  # etcd: ReqTimeout without the elections
-ASK_AGAIN_S: Final = (0.5, 2.0)  # after a neighbour restarted
+RETRY_S: Final = (0.5, 2.0)  # after a neighbour restarted
 SWEEP_INTERVAL_S: Final = 0.1
 FOREVER: Final = float("inf")  # start time of a wait without a time limit
 FLUSH_RETRY_S: Final = 0.001
@@ -61,7 +61,7 @@ class Ring:
     ) -> None:
         """Chunks that wait longer than `slow_s` are logged by the sweep, so that fast chunks cost nothing."""
         self._slow_s = slow_s
-        self._slow_told = 0  # number of the last chunk that was logged
+        self._slow_logged = 0  # number of the last chunk that was logged
         self._endpoint = endpoint
         self.run_directory = endpoint.run_directory
         self._loop = system.running_loop()
@@ -69,7 +69,7 @@ class Ring:
         self._timeout_s = request_timeout_s + 2 * election_timeout_s
         self._numbers = count(1)
         self._waiting: dict[int, Waiting] = {}  # in the order of their start
-        self._impatient: dict[int, Waiting] = {}  # those with a client's deadline
+        self._with_deadline: dict[int, Waiting] = {}  # those with a client's deadline
         self._unanswered = 0
         self._flush_scheduled = False
         self._sweep_scheduled = False
@@ -99,10 +99,10 @@ class Ring:
         self.writes = Lane(Kind.PROPOSE, self.consensus)
         self.reads = Lane(Kind.READ, self.consensus)
         self.local = Lane(Kind.LOCAL, self.storage)
-        self.patient = Lane(Kind.LOCAL, self.storage, is_patient=True)
+        self.slow_reads = Lane(Kind.LOCAL, self.storage, is_untimed=True)
         for channel in (self.consensus, self.storage):
             channel.watch_for_loss()
-        self._lanes = (self.writes, self.reads, self.local, self.patient)
+        self._lanes = (self.writes, self.reads, self.local, self.slow_reads)
         self._cluster = Lane(Kind.CLUSTER_CALL, self.consensus)
         endpoint.when_opened(self._on_open)
         self._loop.add_reader(endpoint.fileno(), self._on_readable)
@@ -131,7 +131,7 @@ class Ring:
         self._unanswered += 1
         chunk = lane.open
         if chunk is None:
-            chunk = lane.open = self._begin(lane.kind, lane.is_patient)
+            chunk = lane.open = self._begin(lane.kind, lane.is_untimed)
         command = head + identity + body if identity else head + body
         chunk.commands.append(command)
         if expires_at is not None:
@@ -239,9 +239,9 @@ class Ring:
 
     # --- sending -----------------------------------------------------------------------------------------------------
 
-    def _begin(self, kind: int, is_patient: bool = False) -> Waiting:
+    def _begin(self, kind: int, is_untimed: bool = False) -> Waiting:
         number = next(self._numbers)
-        waiting = Waiting(kind, number, FOREVER if is_patient else self._loop.time())
+        waiting = Waiting(kind, number, FOREVER if is_untimed else self._loop.time())
         self._waiting[number] = waiting
         if not self._sweep_scheduled:
             self._sweep_scheduled = True
@@ -253,7 +253,7 @@ class Ring:
             waiting.sooner[position] = expires_at
             if expires_at < waiting.earliest:
                 waiting.earliest = expires_at
-            self._impatient[waiting.number] = waiting
+            self._with_deadline[waiting.number] = waiting
 
     def _flush(self) -> None:
         if self._closed:
@@ -263,9 +263,9 @@ class Ring:
         if role is not None:
             origin = messages.Origin(role.member_id, self._endpoint.incarnation, self._endpoint.address.number)
             for lane in self._lanes:
-                if (lane.open is not None or lane.full) and _takes(lane.channel):
+                if (lane.open is not None or lane.full) and _is_connected(lane.channel):
                     self._send_chunks(lane, origin)
-        if self._cluster.full and _takes(self.consensus):
+        if self._cluster.full and _is_connected(self.consensus):
             self._send_calls()
         if not self._endpoint.flush():
             self._flush_scheduled = True
@@ -280,11 +280,11 @@ class Ring:
             if not self.has_leader and messages.CLUSTER_CALL.unpack_from(command)[1] in _OF_MEMBERS:
                 lane.full.append(call)
                 lane.unsent_bytes += len(command)
-            elif self._goes_on(call):
+            elif self._is_wanted(call):
                 call.packed = command
                 self.consensus.send(Kind.CLUSTER_CALL, command)
 
-    def _goes_on(self, unsent: Waiting) -> bool:
+    def _is_wanted(self, unsent: Waiting) -> bool:
         """Whether a chunk still has commands. If it had to wait, the abandoned ones are removed first."""
         if self._loop.time() - unsent.started_at > messages.PROMPT_S:
             self._remove_unwanted(unsent)
@@ -302,7 +302,7 @@ class Ring:
                 chunk.packed = messages.pack_chunk(origin, chunk.number, chunk.commands)
                 chunk.commands = []
                 lane.channel.send(lane.sent_as, chunk.packed)
-            elif self._goes_on(chunk):
+            elif self._is_wanted(chunk):
                 lane.channel.send(lane.sent_as, self._pack_writes(origin, chunk.number, chunk.commands))
 
     def _pack_writes(self, origin: messages.Origin, number: int, commands: list[bytes]) -> bytes:
@@ -336,19 +336,19 @@ class Ring:
         """
         if channel is self.storage:
             self._on_direct(b"\0")
-        met_before = channel.peer in self._incarnations
+        has_restarted = channel.peer in self._incarnations
         self._incarnations[channel.peer] = channel.peer_incarnation
-        if met_before:
+        if has_restarted:
             last = next(self._numbers)
-            self._ask_again(channel.peer.part, last)
-            for delay_s in ASK_AGAIN_S:
-                self._loop.call_later(delay_s, self._ask_again, channel.peer.part, last)
+            self._resend(channel.peer.part, last)
+            for delay_s in RETRY_S:
+                self._loop.call_later(delay_s, self._resend, channel.peer.part, last)
         handler = self._open_handlers.get(channel.peer.part)
         if handler is not None:
             handler(hello)
         self.flush_soon()
 
-    def _ask_again(self, part: Part, last: int) -> None:
+    def _resend(self, part: Part, last: int) -> None:
         """Repeat the requests up to chunk `last` that a restart of `part` may have lost.
 
         Once is not enough: a read goes through consensus, which may connect to the new storage later than this worker.
@@ -386,9 +386,9 @@ class Ring:
 
     def _receive(self) -> None:
         handlers = self._handlers
-        for channel, said in self._endpoint.receive():
+        for channel, received in self._endpoint.receive():
             part = channel.peer.part
-            for kind, body in said:
+            for kind, body in received:
                 handler = handlers.get((part, kind))
                 if handler is not None:
                     handler(body)
@@ -414,7 +414,7 @@ class Ring:
                     answer_fault(done, fault)
             return
         for position, (error_id, answer) in enumerate(results, first):
-            done = self._take(waiting, position)
+            done = self._pop_callback(waiting, position)
             if done is not None:
                 answer_one(done, error_id, answer)
 
@@ -432,9 +432,9 @@ class Ring:
         parts.append(memoryview(body)[messages.RESULT_PART.size :])
         if marks & messages.LAST_PART:
             del waiting.parts[position]
-            done = self._take(waiting, position)
+            done = self._pop_callback(waiting, position)
             if done is not None:
-                answer_in_parts(done, parts) if takes_parts(done) else answer_one(done, 0, b"".join(parts))
+                answer_in_parts(done, parts) if accepts_parts(done) else answer_one(done, 0, b"".join(parts))
 
     def _on_refuse(self, body: bytes) -> None:
         number, incarnation, error_id = messages.REFUSE.unpack_from(body)
@@ -463,7 +463,7 @@ class Ring:
         waiting = self._waiting.get(number)
         if waiting is None:
             return
-        done = self._take(waiting, 0)
+        done = self._pop_callback(waiting, 0)
         if done is not None:
             answer_one(done, error_id, body[messages.CLUSTER_REPLY.size :])
 
@@ -479,7 +479,7 @@ class Ring:
 
     # --- the table ---------------------------------------------------------------------------------------------------
 
-    def _take(self, waiting: Waiting, position: int) -> Done | None:
+    def _pop_callback(self, waiting: Waiting, position: int) -> Done | None:
         """Remove and return the callback for this answer. None if it was called before."""
         done = waiting.dones[position]
         if done is None:
@@ -497,8 +497,8 @@ class Ring:
         del self._waiting[waiting.number]
         self.on_finished(waiting)
         self._unanswered -= waiting.left
-        if self._impatient:
-            self._impatient.pop(waiting.number, None)
+        if self._with_deadline:
+            self._with_deadline.pop(waiting.number, None)
 
     def _drop_unsent(self, waiting: Waiting) -> None:
         for lane in (*self._lanes, self._cluster):
@@ -515,8 +515,8 @@ class Ring:
     def _sweep(self) -> None:
         """Fail the calls that have reached their time limit."""
         now = self._loop.time()
-        self._tell_slow(now)
-        for waiting in [waiting for waiting in self._impatient.values() if waiting.earliest <= now]:
+        self._log_slow(now)
+        for waiting in [waiting for waiting in self._with_deadline.values() if waiting.earliest <= now]:
             self._expire_some(waiting, now)
         overdue = []
         for waiting in self._waiting.values():
@@ -532,20 +532,20 @@ class Ring:
         else:
             self._sweep_scheduled = False
 
-    def _tell_slow(self, now: float) -> None:
+    def _log_slow(self, now: float) -> None:
         for waiting in self._waiting.values():
-            if waiting.started_at == FOREVER or waiting.number <= self._slow_told:
+            if waiting.started_at == FOREVER or waiting.number <= self._slow_logged:
                 continue
             if waiting.started_at + self._slow_s > now:
                 return
-            self._slow_told = waiting.number
+            self._slow_logged = waiting.number
             facts = {"response type": Kind(waiting.kind).name, "time spent": f"over {now - waiting.started_at:.3f}s"}
             log.warn("request stats", **facts, requests=waiting.left)
 
     def _expire_some(self, waiting: Waiting, now: float) -> None:
         error = errors.CONTEXT_DEADLINE_EXCEEDED
         for position in [position for position, at in waiting.sooner.items() if at <= now]:
-            done = self._take(waiting, position)
+            done = self._pop_callback(waiting, position)
             waiting.sooner.pop(position, None)
             if waiting.number not in self._waiting:
                 self._drop_unsent(waiting)  # an open chunk would accept further commands, which nothing could answer
@@ -553,7 +553,7 @@ class Ring:
                 answer_one(done, error.id, b"")
         waiting.earliest = min(waiting.sooner.values(), default=float("inf"))
         if not waiting.sooner:
-            self._impatient.pop(waiting.number, None)
+            self._with_deadline.pop(waiting.number, None)
 
     def _timeout_error(self, waiting: Waiting) -> EtcdError:
         """Choose the timeout error. etcd has a separate one for calls that began shortly before a new leader was
@@ -565,6 +565,6 @@ class Ring:
         return errors.TIMEOUT
 
 
-def _takes(channel: Channel) -> bool:
+def _is_connected(channel: Channel) -> bool:
     """Whether the neighbour is connected. A write queued for an absent neighbour would look like one that was sent."""
     return channel.opened and not channel.gone()

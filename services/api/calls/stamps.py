@@ -21,32 +21,32 @@ RETRY_S: Final = 1.0  # after a member was too old or not connected
 COMPLAINTS: Final = range(9, 1 << 32, 3600)  # refusals that are logged: after ten seconds, then once an hour
 
 
-class Recording:
+class Stamper:
     """Asks for permission until the cluster gives it, then stamps all changes of this worker."""
 
     def __init__(self, ring: Ring) -> None:
         self._ring = ring
         self._gate = Gate(ring)
-        self._is_asking = False
+        self._is_pending = False
         self._refusals = 0
-        ring.on_role(lambda _role: self._look())
+        ring.on_role(lambda _role: self._maybe_request())
 
     @property
     def is_on(self) -> bool:
         """Whether changes are stamped."""
         return self._ring.writes.stamp is not None
 
-    def _look(self) -> None:
-        if self.is_on or self._is_asking or not self._ring.has_leader:
+    def _maybe_request(self) -> None:
+        if self.is_on or self._is_pending or not self._ring.has_leader:
             return
-        self._is_asking = True
+        self._is_pending = True
         try:
-            self._gate.ask(WHO_AND_WHEN, self._refused, None, self._begin)
+            self._gate.require(WHO_AND_WHEN, self._refused, None, self._begin)
         except CallFailed as failed:
             self._refused(failed.error, b"")
 
     def _begin(self) -> None:
-        self._is_asking = False
+        self._is_pending = False
         self._ring.writes.stamp = _now
         log.info("recording the user and the time of changes")
 
@@ -54,11 +54,11 @@ class Recording:
         if error and self._refusals in COMPLAINTS:
             log.warn("changes are not recorded yet", reason=error.text)
         self._refusals += 1
-        self._ring.at(self._ring.now() + RETRY_S, self._again)
+        self._ring.at(self._ring.now() + RETRY_S, self._retry)
 
-    def _again(self) -> None:
-        self._is_asking = False
-        self._look()
+    def _retry(self) -> None:
+        self._is_pending = False
+        self._maybe_request()
 
 
 def _now() -> bytes:

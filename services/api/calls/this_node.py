@@ -32,14 +32,14 @@ _WORKER_REQUEST: Final = Struct("<QB")  # request id, the requesting worker
 class ThisNode:
     """Implements `node_view.NodeView` over the ring."""
 
-    def __init__(self, ring: Ring, calls: Calls, fellows: Fellows) -> None:
+    def __init__(self, ring: Ring, calls: Calls, other_workers: OtherWorkers) -> None:
         self._ring = ring
-        self._fellows = fellows
+        self._other_workers = other_workers
         self._calls = calls
         self._numbers = count(1)
-        self._figures: dict[int, asyncio.Future[str]] = {}  # by request id
+        self._pending: dict[int, asyncio.Future[str]] = {}  # by request id
         for part in Part:
-            ring.on_message(part, Kind.STATS, self._on_figures)
+            ring.on_message(part, Kind.STATS, self._on_metrics)
 
     def has_joined(self) -> bool:
         """Whether the member has joined its cluster since the node started."""
@@ -52,7 +52,7 @@ class ThisNode:
     async def status(self) -> rpc_pb2.StatusResponse:
         """Maintenance.Status of this member; raises CallFailed."""
         status = self._calls.routes["/etcdserverpb.Maintenance/Status"]
-        body = await self._asked(lambda done: self._calls.start(status, b"", NODE_CONTEXT, done, None))
+        body = await self._call(lambda done: self._calls.start(status, b"", NODE_CONTEXT, done, None))
         return rpc_pb2.StatusResponse.FromString(body)
 
     async def read(self, serializable: bool) -> None:
@@ -63,31 +63,31 @@ class ThisNode:
         def start(done: Done) -> None:
             ring.add(ring.local if serializable else ring.reads, Op.RANGE, body, done, identity=NODE)
 
-        await self._asked(start)
+        await self._call(start)
 
     async def cluster_version(self) -> str | None:
         """The version that the members have agreed on; None until they have."""
         expires_at = self._ring.now() + VERSION_TIMEOUT_S
         try:
-            body = await self._asked(lambda done: self._ring.call(ClusterOp.VERSION, b"", done, expires_at))
+            body = await self._call(lambda done: self._ring.call(ClusterOp.VERSION, b"", done, expires_at))
         except CallFailed:
             return None
         return rpc_pb2.DowngradeResponse.FromString(body).version or None
 
     async def members(self) -> list[rpc_pb2.Member]:
         """The members that this one knows, without asking a quorum. Raises CallFailed."""
-        body = await self._asked(lambda done: self._ring.call(ClusterOp.MEMBER_LIST, b"", done))
+        body = await self._call(lambda done: self._ring.call(ClusterOp.MEMBER_LIST, b"", done))
         return list(rpc_pb2.MemberListResponse.FromString(body).members)
 
     async def leases(self) -> rpc_pb2.LeaseLeasesResponse:
         """All leases that this member knows. Raises CallFailed."""
         ring = self._ring
-        body = await self._asked(lambda done: ring.add(ring.local, Op.LEASE_LEASES, b"", done, identity=NODE))
+        body = await self._call(lambda done: ring.add(ring.local, Op.LEASE_LEASES, b"", done, identity=NODE))
         return rpc_pb2.LeaseLeasesResponse.FromString(body)
 
     async def figures(self) -> str:
         """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises CallFailed."""
-        body = await self._asked(lambda done: self._ring.call(ClusterOp.FIGURES, b"", done))
+        body = await self._call(lambda done: self._ring.call(ClusterOp.FIGURES, b"", done))
         return str(StringValue.FromString(body).value)
 
     async def statistics(self) -> list[str]:
@@ -99,24 +99,24 @@ class ThisNode:
         ring = self._ring
         loop = asyncio.get_running_loop()
         starts = board.starts()
-        asked: dict[str, asyncio.Future[str]] = {}  # by program
+        texts: dict[str, asyncio.Future[str]] = {}  # by program
         numbers = []
-        for channel in (ring.consensus, ring.storage, ring.watch, *self._fellows.open):
+        for channel in (ring.consensus, ring.storage, ring.watch, *self._other_workers.open):
             if channel.opened:
                 numbers.append(number := next(self._numbers))
                 part, worker = channel.peer
-                asked[board.program_of(part.name.lower(), worker)] = self._figures[number] = loop.create_future()
-                question = self._fellows.question(number) if part is Part.API else _REQUEST_ID.pack(number)
-                channel.send(Kind.STATS_READ, question)
+                texts[board.program_of(part.name.lower(), worker)] = self._pending[number] = loop.create_future()
+                request = self._other_workers.request(number) if part is Part.API else _REQUEST_ID.pack(number)
+                channel.send(Kind.STATS_READ, request)
         ring.flush_soon()
-        if asked:
-            await asyncio.wait(asked.values(), timeout=STATISTICS_TIMEOUT_S)
+        if texts:
+            await asyncio.wait(texts.values(), timeout=STATISTICS_TIMEOUT_S)
         for number in numbers:
-            self._figures.pop(number, None)
+            self._pending.pop(number, None)
         now = board.starts()
         return [
             Report(text.result(), program, starts.get(program, 0))
-            for program, text in asked.items()
+            for program, text in texts.items()
             if text.done() and starts.get(program) == now.get(program)
         ]
 
@@ -134,20 +134,20 @@ class ThisNode:
             "raftState": state,
         }
 
-    async def _asked(self, start: Callable[[Done], object]) -> bytes:
+    async def _call(self, start: Callable[[Done], object]) -> bytes:
         """Send one request over the ring and return the answer. Raises CallFailed."""
         answer, done = awaited()
         start(done)
         return await answer
 
-    def _on_figures(self, body: bytes) -> None:
+    def _on_metrics(self, body: bytes) -> None:
         (number,) = _REQUEST_ID.unpack_from(body)
-        figures = self._figures.pop(number, None)
+        figures = self._pending.pop(number, None)
         if figures is not None and not figures.done():
             figures.set_result(body[_REQUEST_ID.size :].decode())
 
 
-class Fellows:
+class OtherWorkers:
     """Channels to the other api workers, and answers to their requests: a scrape must show the counts of all."""
 
     def __init__(self, ring: Ring, number: int, workers: int, text: Callable[[], str]) -> None:
@@ -165,13 +165,13 @@ class Fellows:
         """The channels that are connected."""
         return [channel for channel in self._channels.values() if channel.opened]
 
-    def question(self, request_id: int) -> bytes:
+    def request(self, request_id: int) -> bytes:
         """The body of a STATS_READ. The STATS that answers it begins with the request id."""
         return _WORKER_REQUEST.pack(request_id, self._number)
 
     def _answer(self, body: bytes) -> None:
-        _, asker = _WORKER_REQUEST.unpack_from(body)
-        channel = self._channels.get(asker)
+        _, requester = _WORKER_REQUEST.unpack_from(body)
+        channel = self._channels.get(requester)
         if channel is not None and channel.opened:
             channel.send(Kind.STATS, body[: _REQUEST_ID.size], self._text().encode())
             self._ring.flush_soon()

@@ -54,23 +54,23 @@ class Owner(Protocol):
     stream: int  # assigned by Watches
     is_held: bool  # accepts no changes now; set by Watches
 
-    def told_events(self, interest: Interest, response: Response) -> None:
+    def on_events(self, interest: Interest, response: Response) -> None:
         """Deliver changes, in whole revisions."""
 
-    def told_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
+    def on_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
         """The interest has reached the current revision. `peer` is a synced interest of the same range and form."""
 
-    def told_behind(self, interest: Interest) -> None:
+    def on_behind(self, interest: Interest) -> None:
         """The interest is catching up."""
 
-    def told_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
+    def on_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
         """The answer to `join`. If it succeeded, changes of `into` are for both interests from here on."""
 
-    def told_compacted(self, interest: Interest, compact_revision: int) -> None:
+    def on_compacted(self, interest: Interest, compact_revision: int) -> None:
         """The next changes were compacted, and the interest is closed."""
 
-    def told_progress(self, revision: int, by_client: bool) -> None:
-        """The answer to `ask_progress`: synced interests have received every change up to `revision`."""
+    def on_progress(self, revision: int, by_client: bool) -> None:
+        """The answer to `request_progress`: synced interests have received every change up to `revision`."""
 
     def census(self) -> Census:
         """Count the watchers and their pending responses."""
@@ -120,7 +120,7 @@ class Watches:
 
     def __init__(self, header: Callable[[int], bytes]) -> None:
         self.header = header
-        self._send: Callable[..., None] = _unheard
+        self._send: Callable[..., None] = _drop
         self._interests: dict[int, Interest] = {}
         self._owners: dict[int, Owner] = {}
         self._progress: dict[int, tuple[Owner, bool]] = {}  # by token
@@ -145,7 +145,7 @@ class Watches:
         """Remove an owner with all of its interests."""
         self.close(interests)
         del self._owners[owner.stream]
-        for token in [token for token, (asker, _) in self._progress.items() if asker is owner]:
+        for token in [token for token, (requester, _) in self._progress.items() if requester is owner]:
             del self._progress[token]
         for handle in [handle for handle, (interest, _) in self._joins.items() if interest.owner is owner]:
             del self._joins[handle]
@@ -183,7 +183,7 @@ class Watches:
         owner.is_held = False
         self._send(STREAM.pack(Ask.RESUME, owner.stream))
 
-    def ask_progress(self, owner: Owner, by_client: bool) -> None:
+    def request_progress(self, owner: Owner, by_client: bool) -> None:
         """Request a progress report for the owner's synced interests. If the watch process restarts, there is none."""
         self._token += 1
         self._progress[self._token] = owner, by_client
@@ -204,12 +204,12 @@ class Watches:
                 send(STREAM.pack(Ask.HOLD, owner.stream))
         joins, self._joins = self._joins, {}
         for interest, into in joins.values():
-            interest.owner.told_joined(interest, into, is_joined=False)
+            interest.owner.on_joined(interest, into, is_joined=False)
         for interest in self._interests.values():
             if interest.is_live:
                 interest.is_live = False
                 interest.next_revision = max(interest.next_revision, self.revision + 1)
-            interest.owner.told_behind(interest)
+            interest.owner.on_behind(interest)
             self._register(interest)
 
     def deliver(self, body: bytes) -> None:
@@ -225,24 +225,24 @@ class Watches:
                 if (interest := self._interests.get(handle)) is not None:
                     interest.is_live = True
                     interest.next_revision = 0
-                    interest.owner.told_synced(interest, revision, self._interests.get(peer))
+                    interest.owner.on_synced(interest, revision, self._interests.get(peer))
             case Told.BEHIND:
                 _, handle, revision = BEHIND.unpack(body)
                 if (interest := self._interests.get(handle)) is not None:
                     interest.is_live = False
                     interest.next_revision = revision
-                    interest.owner.told_behind(interest)
+                    interest.owner.on_behind(interest)
             case Told.JOINED:
                 self._joined(*JOINED.unpack(body)[1:])
             case Told.COMPACTED:
                 _, handle, compact_revision = COMPACTED.unpack(body)
                 if (interest := self._interests.pop(handle, None)) is not None:
-                    interest.owner.told_compacted(interest, compact_revision)
+                    interest.owner.on_compacted(interest, compact_revision)
             case Told.PROGRESS:
                 _, token, revision = PROGRESS.unpack(body)
                 self._reach(revision)
-                if (asked := self._progress.pop(token, None)) is not None:
-                    asked[0].told_progress(revision, asked[1])
+                if (requested := self._progress.pop(token, None)) is not None:
+                    requested[0].on_progress(revision, requested[1])
             case Told.MARK:
                 self._reach(MARK.unpack(body)[1])
             case unknown:
@@ -257,15 +257,15 @@ class Watches:
             interest = interests.get(int.from_bytes(body[at : at + HANDLE_BYTES], "little"))
             if interest is not None:
                 interest.next_revision = following
-                interest.owner.told_events(interest, response)
+                interest.owner.on_events(interest, response)
 
     def _joined(self, handle: int, into: int) -> None:
-        asked = self._joins.pop(handle, None)
-        if asked is not None:
+        requested = self._joins.pop(handle, None)
+        if requested is not None:
             if into:
                 self._interests.pop(handle, None)
-            interest, other = asked
-            interest.owner.told_joined(interest, other, is_joined=bool(into))
+            interest, other = requested
+            interest.owner.on_joined(interest, other, is_joined=bool(into))
 
     def _register(self, interest: Interest) -> None:
         self._send(
@@ -283,5 +283,5 @@ class Watches:
         self.revision = max(self.revision, revision)
 
 
-def _unheard(*_parts: bytes) -> None:
+def _drop(*_parts: bytes) -> None:
     """Drop a message while no watch process is connected. All interests are opened again when one connects."""

@@ -51,16 +51,16 @@ class Election:
 
     async def campaign(self, keys: Keys, request: CampaignRequest) -> CampaignResponse:
         """Create a candidate key and wait for leadership."""
-        place = await self._recipes.place(keys, request.lease, request.name)
-        taken = await self._recipes.taken(place, request.value)
-        leader = LeaderKey(name=request.name, key=place.key, rev=place.revision, lease=place.lease_id)
+        waiter = await self._recipes.waiter(keys, request.lease, request.name)
+        taken = await self._recipes.enqueue(waiter, request.value)
+        leader = LeaderKey(name=request.name, key=waiter.key, rev=waiter.revision, lease=waiter.lease_id)
         if not taken.succeeded and taken.responses[0].response_range.kvs[0].value != request.value:
             try:
                 await _proclaim(keys, leader, request.value)
             except CallFailed:
                 await _resign(keys, leader)
                 raise
-        await self._recipes.turn(place)
+        await self._recipes.turn(waiter)
         return CampaignResponse(header=taken.header, leader=leader)
 
     async def proclaim(self, keys: Keys, request: ProclaimRequest) -> ProclaimResponse:
@@ -131,7 +131,7 @@ class _Observation:
             header, leader = found.header, found.kvs[0]
         else:
             header, leader = await self._first_put(prefix, found.header.revision + 1)
-        await self._tell(header, leader)
+        await self._announce(header, leader)
         async with Feed(self._recipes.watches, leader.key, b"", 0, header.revision + 1) as feed:
             while True:
                 response = await feed.next()
@@ -139,7 +139,7 @@ class _Observation:
                     if event.type == kv_pb2.Event.DELETE:
                         return
                     response.header.revision = event.kv.mod_revision
-                    await self._tell(response.header, event.kv)
+                    await self._announce(response.header, event.kv)
 
     async def _first_put(self, prefix: bytes, first_revision: int) -> tuple[ResponseHeader, kv_pb2.KeyValue]:
         async with Feed(self._recipes.watches, prefix, prefix_end(prefix), 0, first_revision) as feed:
@@ -150,7 +150,7 @@ class _Observation:
                         response.header.revision = event.kv.mod_revision
                         return response.header, event.kv
 
-    async def _tell(self, header: ResponseHeader, leader: kv_pb2.KeyValue) -> None:
+    async def _announce(self, header: ResponseHeader, leader: kv_pb2.KeyValue) -> None:
         await self._has_room.wait()
         self._responses.send(LeaderResponse(header=header, kv=leader).SerializeToString())
 

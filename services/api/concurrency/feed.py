@@ -29,7 +29,7 @@ class Feed:
         self._interest = Interest(self, key, range_end, form, first_revision)
         self._responses: list[WatchResponse] = []
         self._is_compacted = False
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
 
     async def __aenter__(self) -> Feed:
         self._watches.enter(self)
@@ -46,8 +46,8 @@ class Feed:
         while not self._responses:
             if self._is_compacted:
                 raise Compacted
-            self._news.clear()
-            await self._news.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
         response = self._responses.pop(0)
         if self.is_held and not self._responses:
             self._watches.resume(self)
@@ -58,24 +58,24 @@ class Feed:
 
     # --- called by the watch process's messages --------------------------------------------------------------
 
-    def told_events(self, interest: Interest, response: Response) -> None:
+    def on_events(self, interest: Interest, response: Response) -> None:
         self._responses.append(WatchResponse.FromString(response.header + response.events))
         if len(self._responses) > RESPONSES_MAX and not self.is_held:
             self._watches.hold(self)
-        self._news.set()
+        self._wakeup.set()
 
-    def told_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
+    def on_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
         """Ignored: a feed does not distinguish synced from behind."""
 
-    def told_behind(self, interest: Interest) -> None:
-        """Ignored, as in `told_synced`."""
+    def on_behind(self, interest: Interest) -> None:
+        """Ignored, as in `on_synced`."""
 
-    def told_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
+    def on_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
         raise AssertionError("a feed has one interest")
 
-    def told_compacted(self, interest: Interest, compact_revision: int) -> None:
+    def on_compacted(self, interest: Interest, compact_revision: int) -> None:
         self._is_compacted = True
-        self._news.set()
+        self._wakeup.set()
 
-    def told_progress(self, revision: int, by_client: bool) -> None:
+    def on_progress(self, revision: int, by_client: bool) -> None:
         raise AssertionError("a feed asks for no progress")

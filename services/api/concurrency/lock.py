@@ -24,16 +24,16 @@ class Lock:
 
     async def lock(self, keys: Keys, request: LockRequest) -> LockResponse:
         """Create a key and wait until it is the oldest. The same lease under the same name is the same holder."""
-        place = await self._recipes.place(keys, request.lease, request.name)
-        taken = await self._recipes.taken(place, b"")
+        waiter = await self._recipes.waiter(keys, request.lease, request.name)
+        taken = await self._recipes.enqueue(waiter, b"")
         oldest = taken.responses[1].response_range.kvs
-        if not oldest or oldest[0].create_revision == place.revision:
-            return LockResponse(header=taken.header, key=place.key)
-        await self._recipes.turn(place)
-        mine = await keys.get(RangeRequest(key=place.key))
+        if not oldest or oldest[0].create_revision == waiter.revision:
+            return LockResponse(header=taken.header, key=waiter.key)
+        await self._recipes.turn(waiter)
+        mine = await keys.get(RangeRequest(key=waiter.key))
         if not mine.kvs:
             raise CallFailed(errors.SESSION_EXPIRED)
-        return LockResponse(header=mine.header, key=place.key)
+        return LockResponse(header=mine.header, key=waiter.key)
 
     async def unlock(self, keys: Keys, request: UnlockRequest) -> UnlockResponse:
         """Delete the key, whether it exists or not. Any caller may do so."""

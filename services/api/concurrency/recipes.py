@@ -81,7 +81,7 @@ class Keys:
         return TxnResponse.FromString(await self._order(Op.TXN, request))
 
     async def get(self, request: RangeRequest) -> RangeResponse:
-        return RangeResponse.FromString(await self._ask(self._ring.reads, Op.RANGE, request))
+        return RangeResponse.FromString(await self._request(self._ring.reads, Op.RANGE, request))
 
     async def delete(self, key: bytes) -> DeleteRangeResponse:
         if not key:
@@ -92,27 +92,27 @@ class Keys:
     async def grant(self) -> int:
         """Grant a lease that is not renewed here. Returns its id."""
         body = LeaseGrantRequest(TTL=SESSION_TTL_S).SerializeToString()
-        answer = await self._asked(lambda done: self._lease.grant(body, self._context, done, None))
+        answer = await self._call(lambda done: self._lease.grant(body, self._context, done, None))
         return LeaseGrantResponse.FromString(answer).ID
 
     async def revoke(self, lease_id: int) -> None:
         body = LeaseRevokeRequest(ID=lease_id).SerializeToString()
-        await self._asked(lambda done: self._lease.revoke(body, self._context, done, None))
+        await self._call(lambda done: self._lease.revoke(body, self._context, done, None))
 
     async def _order(self, op: int, request: Message) -> bytes:
-        return await self._ask(self._ring.writes, op, request)
+        return await self._request(self._ring.writes, op, request)
 
-    async def _ask(self, lane: Lane, op: int, request: Message) -> bytes:
+    async def _request(self, lane: Lane, op: int, request: Message) -> bytes:
         body = request.SerializeToString()
-        return await self._asked(lambda done: self._ring.add(lane, op, body, done, identity=self._context.identity))
+        return await self._call(lambda done: self._ring.add(lane, op, body, done, identity=self._context.identity))
 
-    async def _asked(self, start: Callable[[Done], Cancel | None]) -> bytes:
+    async def _call(self, start: Callable[[Done], Cancel | None]) -> bytes:
         """Identify the caller, start the call and return its answer. Raises CallFailed."""
         await response_of(lambda done: self._callers.identify(self._context, lambda error: done(error, b"")))
         return await response_of(start)
 
 
-class Place:
+class Waiter:
     """The caller's own key under a prefix. Its order of creation is its place in the queue."""
 
     def __init__(self, keys: Keys, lease_id: int, is_lease_granted: bool, prefix: bytes) -> None:
@@ -123,7 +123,7 @@ class Place:
         self.revision = 0  # at which the key was created
         self._is_lease_granted = is_lease_granted  # for this call only
 
-    async def take(self, value: bytes) -> TxnResponse:
+    async def create(self, value: bytes) -> TxnResponse:
         """Create the key unless it exists. The answer includes the oldest key of the prefix."""
         mine = RequestOp(request_range=RangeRequest(key=self.key))
         put = RequestOp(request_put=PutRequest(key=self.key, value=value, lease=self.lease_id))
@@ -158,7 +158,7 @@ class Place:
                 with contextlib.suppress(Compacted):  # then the loop looks for the key again
                     await feed.next()
 
-    async def give_back(self) -> None:
+    async def release(self) -> None:
         """Delete the key, unless it was replaced by another one. Revoke a lease that was granted for this call."""
         if self.revision:
             delete = RequestOp(request_delete_range=DeleteRangeRequest(key=self.key))
@@ -190,27 +190,27 @@ class Recipes:
     def keys(self, context: Context) -> Keys:
         return Keys(self.ring, self._lease, self._callers, context)
 
-    async def place(self, keys: Keys, lease_id: int, name: bytes) -> Place:
+    async def waiter(self, keys: Keys, lease_id: int, name: bytes) -> Waiter:
         """Create a place under `name` for the lease. Without a lease, grant one."""
         if lease_id:
-            return Place(keys, lease_id, False, name + b"/")
-        return Place(keys, await keys.grant(), True, name + b"/")
+            return Waiter(keys, lease_id, False, name + b"/")
+        return Waiter(keys, await keys.grant(), True, name + b"/")
 
-    async def taken(self, place: Place, value: bytes) -> TxnResponse:
+    async def enqueue(self, waiter: Waiter, value: bytes) -> TxnResponse:
         """Create the place's key. If the call is cancelled meanwhile, the key is deleted again."""
-        taking = self._task(place.take(value))
+        creation = self._task(waiter.create(value))
         try:
-            return await asyncio.shield(taking)
+            return await asyncio.shield(creation)
         except asyncio.CancelledError:
-            self.run(_undo(taking, place))
+            self.run(_undo(creation, waiter))
             raise
 
-    async def turn(self, place: Place) -> ResponseHeader:
+    async def turn(self, waiter: Waiter) -> ResponseHeader:
         """Wait for the place's turn. If the wait fails or is cancelled, the key is deleted."""
         try:
-            return await place.wait_for_turn(self.watches)
+            return await waiter.wait_for_turn(self.watches)
         except (asyncio.CancelledError, Exception):
-            self.run(_given_back(place))
+            self.run(_release_quietly(waiter))
             raise
 
     def run(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -270,15 +270,15 @@ class Recipes:
         return partial(end, None)
 
 
-async def _undo(taking: asyncio.Task[TxnResponse], place: Place) -> None:
+async def _undo(creation: asyncio.Task[TxnResponse], waiter: Waiter) -> None:
     with contextlib.suppress(CallFailed):  # then the key ends with its lease
-        await taking
-    await _given_back(place)
+        await creation
+    await _release_quietly(waiter)
 
 
-async def _given_back(place: Place) -> None:
+async def _release_quietly(waiter: Waiter) -> None:
     with contextlib.suppress(CallFailed):  # then the key ends with its lease
-        await place.give_back()
+        await waiter.release()
 
 
 def _report_fault(task: asyncio.Task[None]) -> None:

@@ -93,5 +93,5 @@ def router() -> APIRouter:
 
 def wants_console(request: Request) -> bool:
     """Whether a person opened the node's address in a browser."""
-    is_asked = request.method in ("GET", "HEAD") and request.url.path == "/"
-    return is_asked and "text/html" in request.headers.get("accept", "")
+    is_requested = request.method in ("GET", "HEAD") and request.url.path == "/"
+    return is_requested and "text/html" in request.headers.get("accept", "")

@@ -14,7 +14,7 @@ from typing import Final
 
 from quorate.api.http.asgi import App, Disconnected, Header, Message, Receive, Scope, Send, respond, respond_text
 from quorate.api.http.gateway.answers import respond_error
-from quorate.api.http.gateway.websocket import converse
+from quorate.api.http.gateway.websocket import serve_websocket
 from quorate.api.http.origins import GUARDED, Guard
 from quorate.wire.errors import Code, EtcdError
 
@@ -71,7 +71,7 @@ class Front:
             path = scope["path"] = GATEWAY + path.removeprefix(LEGACY)
             scope["raw_path"] = path.encode()
         if scope["type"] == "websocket":
-            await self._converse(scope, receive, send)
+            await self._serve_websocket(scope, receive, send)
             return
         host = self._unwanted_host(scope)
         if host is not None:
@@ -93,13 +93,13 @@ class Front:
             else:
                 await self._pages(_as_get(scope), receive, send)
 
-    async def _converse(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _serve_websocket(self, scope: Scope, receive: Receive, send: Send) -> None:
         welcome = self._unwanted_host(scope) is None and not self._names_ignored_user(scope)
         served = scope["path"].startswith(GATEWAY) and welcome and not self._guard.refusal(scope)
         if self._gateway is None or not served:
             await send({"type": "websocket.close"})  # before the accept: 403
             return
-        await converse(self._gateway, scope, receive, send)
+        await serve_websocket(self._gateway, scope, receive, send)
 
     def _names_ignored_user(self, scope: Scope) -> bool:
         """Whether the certificate names a user. The gateway identifies callers only by token, so the client would act

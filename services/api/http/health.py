@@ -87,9 +87,9 @@ class Checks:
     async def _non_learner(self) -> str:
         return await self._by_status(lambda status: "not supported for learner" if status.isLearner else "")
 
-    async def _by_status(self, judge: Callable[[rpc_pb2.StatusResponse], str]) -> str:
+    async def _by_status(self, check: Callable[[rpc_pb2.StatusResponse], str]) -> str:
         try:
-            return judge(await self._node.status())
+            return check(await self._node.status())
         except CallFailed as failed:
             return failed.error.text
 

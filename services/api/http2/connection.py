@@ -73,7 +73,7 @@ class Connection:
         """Process input and return its events. `now` is the host's monotonic clock in seconds. Never raises."""
         if self.closed:
             return []
-        self._now = self._keepalive.heard_at = now
+        self._now = self._keepalive.received_at = now
         events: list[Event] = []
         self.receiver.events = events
         if self._rest:
@@ -137,7 +137,7 @@ class Connection:
                 word & 0xFF == frames.DATA
                 and not flags
                 and is_between_blocks
-                and receiver.take_one(stream_id, data, start, stop)
+                and receiver.on_whole_message(stream_id, data, start, stop)
             ):
                 received += word >> 8
             else:

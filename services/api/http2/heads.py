@@ -163,7 +163,7 @@ class HeadDecoder:
         entries = table.dynamic_entries
         unchanged = len(entries) == count and table.maxsize == size
         unchanged = unchanged and (entries[0] if entries else None) is before
-        head = self._judged(fields)
+        head = self._classified(fields)
         if not unchanged:
             self.known.clear()
         elif len(self.known) < _CACHED_BLOCKS_MAX and len(block) <= _CACHED_BYTES_MAX:
@@ -210,7 +210,7 @@ class HeadDecoder:
             fields += [(bytes(name), bytes(value)) for name, value in self._decoder.decode(block[at:], raw=True)]
         return fields
 
-    def _judged(self, fields: list[Field]) -> RequestHead:
+    def _classified(self, fields: list[Field]) -> RequestHead:
         """The head for a field list. Lists that differ only in their timeout are checked once."""
         sent = fields
         timeouts = [field for field in fields if field[0] == b"grpc-timeout"]
@@ -219,7 +219,7 @@ class HeadDecoder:
         key = tuple(fields)
         head = self._bases.get(key)
         if head is None:
-            head = judge(key, self._list_bytes_max, self._unary)
+            head = classify(key, self._list_bytes_max, self._unary)
             if len(self._bases) >= _CACHED_BASES_MAX:
                 self._bases.clear()
             if sum(len(name) + len(value) for name, value in key) <= _CACHED_BYTES_MAX:
@@ -239,7 +239,7 @@ class HeadDecoder:
             return refused
 
 
-def judge(fields: Iterable[Field], list_bytes_max: int, unary: Container[bytes]) -> RequestHead:
+def classify(fields: Iterable[Field], list_bytes_max: int, unary: Container[bytes]) -> RequestHead:
     """Check the fields and classify the request: a call, a refusal, or a malformed request."""
     head = RequestHead()
     pseudo: dict[bytes, bytes] = {}

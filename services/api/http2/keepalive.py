@@ -16,13 +16,13 @@ DRAIN_PING: Final = b"draining"
 class Keepalive:
     """Ping state of one connection. Times are seconds of the host's monotonic clock."""
 
-    __slots__ = ("_last_ping", "_limits", "_strikes", "heard_at", "probed_at")
+    __slots__ = ("_last_ping", "_limits", "_strikes", "probed_at", "received_at")
 
     def __init__(self, limits: Limits, now: float) -> None:
         self._limits = limits
         self._last_ping = -IDLE_PING_MIN_S
         self._strikes = 0
-        self.heard_at = now  # when the peer last sent anything
+        self.received_at = now  # when the peer last sent anything
         self.probed_at: float | None = None  # when this server's unanswered ping was sent
 
     def admit_ping(self, now: float, *, has_streams: bool, answered: bool) -> None:
@@ -44,13 +44,13 @@ class Keepalive:
     def probe(self, now: float) -> bool:
         """Whether a ping is due. Raises ConnectionFailure when the last one was not answered in time."""
         if self.probed_at is not None:
-            if self.heard_at > self.probed_at:
+            if self.received_at > self.probed_at:
                 self.probed_at = None
             elif now - self.probed_at >= self._limits.keepalive_timeout_s:
                 raise ConnectionFailure(frames.NO_ERROR, "keepalive ping was not answered")
             else:
                 return False
-        if now - self.heard_at < self._limits.keepalive_interval_s:
+        if now - self.received_at < self._limits.keepalive_interval_s:
             return False
         self.probed_at = now
         return True

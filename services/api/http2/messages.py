@@ -21,7 +21,7 @@ class MessageRefused(Exception):
         self.message = message
 
 
-def take(buffer: bytearray, encoding: bytes, bytes_max: int) -> bytes | None:
+def pop_message(buffer: bytearray, encoding: bytes, bytes_max: int) -> bytes | None:
     """Remove the first complete message from `buffer` and return it. None if there is no complete one yet.
 
     Raises MessageRefused as soon as the length exceeds `bytes_max`. Also raises it if the compression was not declared,

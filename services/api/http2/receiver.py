@@ -10,7 +10,7 @@ from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPEN
 from quorate.api.http2.frames import ConnectionFailure, StreamFailure
 from quorate.api.http2.heads import RequestHead
 from quorate.api.http2.limits import Limits, Strain
-from quorate.api.http2.messages import PREFIX_BYTES, MessageRefused, prefix, take
+from quorate.api.http2.messages import PREFIX_BYTES, MessageRefused, pop_message, prefix
 from quorate.api.http2.sender import Sender
 from quorate.api.http2.streams import STREAM_BYTES, Stream, Streams
 
@@ -110,14 +110,14 @@ class Receiver:
         if not payload and not flags & frames.END_STREAM:
             self._strain.charge(1, "empty DATA")
         if stream.head.is_plain:
-            self._take_piece(stream_id, stream, payload)
+            self._on_body_data(stream_id, stream, payload)
             if flags & frames.END_STREAM:
                 self._close_remote(stream_id, stream)
             else:
                 self._return_window(stream_id, stream, size - len(payload))  # the padding
             return
         try:
-            self._take_messages(stream_id, stream, payload)
+            self._on_message_data(stream_id, stream, payload)
             if flags & frames.END_STREAM:
                 self._close_remote(stream_id, stream)
             else:
@@ -126,7 +126,7 @@ class Receiver:
             stream.remote_closed = bool(flags & frames.END_STREAM)
             self._refuse(stream_id, stream, refused)
 
-    def take_one(self, stream_id: int, data: bytes, start: int, stop: int) -> bool:
+    def on_whole_message(self, stream_id: int, data: bytes, start: int, stop: int) -> bool:
         """Fast path: report a message that fills a DATA frame, as small messages usually do. False: the frame has
         another form, and nothing was done.
         """
@@ -145,8 +145,8 @@ class Receiver:
         self._return_window(stream_id, stream, size)
         return True
 
-    def _take_piece(self, stream_id: int, stream: Stream, payload: bytes) -> None:
-        """Report a piece of a plain request's body. It counts as held until the host calls `took`."""
+    def _on_body_data(self, stream_id: int, stream: Stream, payload: bytes) -> None:
+        """Report a piece of a plain request's body. It counts as held until the host calls `consumed`."""
         stream.received_bytes += len(payload)
         if payload:
             stream.partial_bytes += len(payload)
@@ -155,12 +155,12 @@ class Receiver:
                 raise StreamFailure(stream_id, frames.ENHANCE_YOUR_CALM)
             self.events.append((MESSAGE, stream_id, stream.head, payload))
 
-    def _take_messages(self, stream_id: int, stream: Stream, payload: bytes) -> None:
+    def _on_message_data(self, stream_id: int, stream: Stream, payload: bytes) -> None:
         """Report the messages that `payload` completes. The message of a unary call is kept until the request ends."""
         head, buffer = stream.head, stream.received
         stream.received_bytes += len(payload)
         buffer += payload
-        while (message := take(buffer, head.encoding, self._limits.message_bytes_max)) is not None:
+        while (message := pop_message(buffer, head.encoding, self._limits.message_bytes_max)) is not None:
             if not head.is_unary:
                 self.events.append((MESSAGE, stream_id, head, message))
             elif stream.message is None:
@@ -215,7 +215,7 @@ class Receiver:
         elif stream.is_reported:
             self.events.append((CANCELLED, stream_id, stream.head, b""))
 
-    def took(self, stream_id: int, size: int) -> None:
+    def consumed(self, stream_id: int, size: int) -> None:
         """The host has processed `size` octets of a plain request's body. The client may send as many more."""
         stream = self._open.get(stream_id)
         if isinstance(stream, Stream):

@@ -32,7 +32,7 @@ class Sender:
     def __init__(self, limits: Limits, streams: Streams) -> None:
         self.parts: list[bytes | memoryview] = []  # frames to write; the other parts of the connection add theirs
         self.ready: deque[int] = deque()  # streams with data to send, in round-robin order
-        self.unblocked: list[int] = []  # streams to be named by `take_unblocked`
+        self.unblocked: list[int] = []  # streams to be named by `pop_unblocked`
         self.initial_window = frames.WINDOW_DEFAULT  # of new streams
         self.frames_sent = 0  # DATA frames of queued answers; reset at each tick
         self._limits = limits
@@ -72,7 +72,7 @@ class Sender:
         self.finish(stream_id)
 
     def send(self, stream_id: int, message: bytes) -> bool:
-        """Queue one response message. False: the stream is blocked until `take_unblocked` names it."""
+        """Queue one response message. False: the stream is blocked until `pop_unblocked` names it."""
         pieces = [memoryview(prefix.pack(0, len(message)) + message[:64])]
         if len(message) > 64:
             pieces.append(memoryview(message)[64:])
@@ -162,7 +162,7 @@ class Sender:
         """Whether `output` would return anything."""
         return bool(self.parts) or (bool(self.ready) and self._window > 0)
 
-    def take_unblocked(self) -> list[int]:
+    def pop_unblocked(self) -> list[int]:
         """Return the streams that were blocked and may send again, each named once."""
         unblocked, self.unblocked = self.unblocked, []
         return unblocked

@@ -57,7 +57,7 @@ class Sampler:
 
     def __init__(self, ring: Ring, worker: int) -> None:
         self._ring = ring
-        self._asks_for_syncs = worker == 0
+        self._reads_syncs = worker == 0
         self._path = ring.run_directory / f"api.{worker}.activity"
         self._closed = _load(self._path)
         self._open = Sample()
@@ -87,14 +87,14 @@ class Sampler:
         self._schedule()
         sample, self._open = self._open, Sample()
 
-        def on_figures(error: EtcdError | None, body: bytes) -> None:
+        def on_traffic(error: EtcdError | None, body: bytes) -> None:
             if not error:
                 self._add_syncs(sample, json.loads(StringValue.FromString(body).value))
             self._keep(ends_at, sample)
 
-        if self._asks_for_syncs:
+        if self._reads_syncs:
             with suppress(CallFailed):  # the worker is overloaded; the next sample has these syncs
-                self._ring.call(ClusterOp.FIGURES, b"", on_figures, self._ring.now() + INTERVAL_S / 2)
+                self._ring.call(ClusterOp.FIGURES, b"", on_traffic, self._ring.now() + INTERVAL_S / 2)
                 return
         self._keep(ends_at, sample)
 

@@ -23,8 +23,8 @@ from fastapi.responses import PlainTextResponse, Response
 from quorate.wire.varints import varint
 
 INTERVAL_S: Final = 0.01
-SECONDS_DEFAULT: Final = 30.0
-SECONDS_MAX: Final = 300.0
+DURATION_DEFAULT_S: Final = 30.0
+DURATION_MAX_S: Final = 300.0
 INDEX: Final = """/debug/pprof/
 
 profile?seconds=30  stacks of this api worker, for `go tool pprof`
@@ -54,7 +54,7 @@ def router() -> APIRouter:
         return PlainTextResponse(stacks_text())
 
     @pages.get("/profile")
-    async def profile(seconds: float = Query(SECONDS_DEFAULT, gt=0, le=SECONDS_MAX)) -> Response:
+    async def profile(seconds: float = Query(DURATION_DEFAULT_S, gt=0, le=DURATION_MAX_S)) -> Response:
         octets = await asyncio.to_thread(record, seconds)
         disposition = {"Content-Disposition": 'attachment; filename="profile"'}
         return Response(octets, media_type="application/octet-stream", headers=disposition)

@@ -45,7 +45,7 @@ def add_histograms(calls: Calls, registry: CollectorRegistry) -> None:
             route = calls.routes[method]
             timed = _timed(route.start, _alone(observe))
             if service in REQUEST_SERVICES:
-                timed = _judged(timed, durations, REQUEST_TYPES.get(name, name))
+                timed = _timed_by_outcome(timed, durations, REQUEST_TYPES.get(name, name))
             calls.routes[method] = route._replace(start=timed)
         else:
             stream = calls.streams[method]
@@ -92,7 +92,7 @@ def _timed(start: Unary, ended: Ended) -> Unary:
     return timed
 
 
-def _judged(start: Unary, durations: Histogram, kind: str) -> Unary:
+def _timed_by_outcome(start: Unary, durations: Histogram, kind: str) -> Unary:
     """Like `_timed`, with separate histograms for successful and failed calls."""
     good, failed = (durations.labels(kind, success).observe for success in ("true", "false"))
 

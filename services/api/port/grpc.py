@@ -19,7 +19,7 @@ from typing import Final, cast
 from quorate.api.calls import faults
 from quorate.api.calls.counters import Tally, Traffic
 from quorate.api.calls.dispatch import NO_CONTEXT, Calls, Context, Route
-from quorate.api.calls.protocols import CallStream, Cancel, taking_parts
+from quorate.api.calls.protocols import CallStream, Cancel, accepting_parts
 from quorate.api.http.asgi import App
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
@@ -87,9 +87,9 @@ class GrpcServer:
         """Advance the timers of every connection. Call it about once a second."""
         for connection in list(self.connections):
             connection.tick(now)
-        self._relieve()
+        self._limit_memory()
 
-    def _relieve(self) -> None:
+    def _limit_memory(self) -> None:
         """Close the connections that hold the most memory until the total is within HELD_BYTES_MAX."""
         held_bytes = sum(connection.held_bytes for connection in self.connections)
         if held_bytes <= HELD_BYTES_MAX:
@@ -181,7 +181,7 @@ class GrpcConnection(asyncio.Protocol):
             if self._held or engine.streams.queued_bytes > HOLD_BYTES:
                 self._hold(events)
             else:
-                self._take(events, now)
+                self._on_events(events, now)
         if not self._is_flush_scheduled and (engine.sender.has_output or engine.closed):
             self._is_flush_scheduled = True
             self._server.flush_soon(self)
@@ -203,7 +203,7 @@ class GrpcConnection(asyncio.Protocol):
         self._held.clear()
         self._calls_bytes = 0
         for event in self.engine.lost():
-            self._take_other(event)
+            self._on_stream_event(event)
 
     @property
     def queued_bytes(self) -> int:
@@ -241,14 +241,14 @@ class GrpcConnection(asyncio.Protocol):
 
     # --- calls -------------------------------------------------------------------------------------------------------
 
-    def _take(self, events: list[Event], now: float) -> None:
+    def _on_events(self, events: list[Event], now: float) -> None:
         calls = self._calls
         if not calls.has_joined and self._offer.needs_join:
             events = self._refuse_calls(events)
         for event in events:
             kind, stream_id, head, message = event
             if kind != CALL:
-                self._take_other(event)
+                self._on_stream_event(event)
                 continue
             known = head.kept.context
             route, context, tally = known if type(known) is tuple else self._recognize(head)
@@ -272,11 +272,11 @@ class GrpcConnection(asyncio.Protocol):
                 self.drain()
         return [event for event in events if event[2].is_plain]
 
-    def _take_other(self, event: Event) -> None:
+    def _on_stream_event(self, event: Event) -> None:
         """Handle an event of a streaming call, or the end of a unary call."""
         kind, stream_id, head, message = event
         if head.is_plain:
-            self._take_plain(event)
+            self._on_plain_event(event)
         elif kind == MESSAGE:
             stream = self._streams.get(stream_id)
             if stream is not None and stream.call is not None:
@@ -325,7 +325,7 @@ class GrpcConnection(asyncio.Protocol):
         stream.tally.started += 1
         stream.call = self._calls.open(route, _context_of(head, self._common_name), stream, stream.finish, expires_at)
 
-    def _take_plain(self, event: Event) -> None:
+    def _on_plain_event(self, event: Event) -> None:
         """Handle an event of a request other than gRPC."""
         if event[0] == OPENED:
             if self._server.streams >= STREAMS_MAX:
@@ -333,9 +333,9 @@ class GrpcConnection(asyncio.Protocol):
                 self._flush_soon()
                 return
             self._server.streams += 1
-            self._plain_requests().take(event)
+            self._plain_requests().on_event(event)
         elif self._plain is not None:
-            self._plain.take(event)
+            self._plain.on_event(event)
 
     def _end_plain(self) -> None:
         self._server.streams -= 1
@@ -367,7 +367,7 @@ class GrpcConnection(asyncio.Protocol):
         call.cancel()
         self.finish(stream, error)
 
-    @taking_parts
+    @accepting_parts
     def _answer(self, stream_id: int, tally: Tally, error: EtcdError | None, body: bytes | list[memoryview]) -> None:
         """End a unary call with its answer."""
         if error:
@@ -393,9 +393,9 @@ class GrpcConnection(asyncio.Protocol):
             sender.send_framed(stream_id, part)
         sender.finish(stream_id)
 
-    def respond(self, stream: GrpcStream, takes_more: bool) -> None:
+    def respond(self, stream: GrpcStream, has_room: bool) -> None:
         """Schedule a write, as a response was queued for a stream."""
-        if not takes_more and stream.call is not None:
+        if not has_room and stream.call is not None:
             stream.call.pause()
         self._flush_soon()
 
@@ -429,7 +429,7 @@ class GrpcConnection(asyncio.Protocol):
         while self._held and self.engine.streams.queued_bytes <= HOLD_BYTES:
             event = self._held.popleft()
             self._calls_bytes -= _cost(event)
-            self._take([event], self._loop.time())
+            self._on_events([event], self._loop.time())
 
     # --- output ------------------------------------------------------------------------------------------------------
 
@@ -453,7 +453,7 @@ class GrpcConnection(asyncio.Protocol):
         if engine.closed:
             transport.close()
             return
-        for stream_id in engine.sender.take_unblocked():
+        for stream_id in engine.sender.pop_unblocked():
             stream = self._streams.get(stream_id)
             if stream is not None and stream.call is not None:
                 stream.call.resume()

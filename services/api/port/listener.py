@@ -126,28 +126,28 @@ class FirstOctets(asyncio.Protocol):
             is_early = self._offer.needs_join and not self._listener.grpc.calls.has_joined
             if is_early and len(self._data) < EARLY_BYTES_MAX and not has_request(self._data):
                 return
-            self._hand_over(GrpcConnection(self._listener.grpc, self._offer, self._common_name))
+            self._switch_protocol(GrpcConnection(self._listener.grpc, self._offer, self._common_name))
         elif self._kind in ("grpc", "peer"):
             self._transport.abort()
         else:
-            self._hand_over(self._listener.http_of(self._kind).protocol(self._common_name))
+            self._switch_protocol(self._listener.http_of(self._kind).protocol(self._common_name))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._let_go()
+        self._release()
 
     def abort(self) -> None:
         if self._transport is not None:
             self._transport.abort()
 
-    def _hand_over(self, protocol: asyncio.Protocol) -> None:
+    def _switch_protocol(self, protocol: asyncio.Protocol) -> None:
         transport, data = self._transport, self._data
         assert transport is not None, "data came before the connection"
-        self._let_go()
+        self._release()
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
         protocol.data_received(data)
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         self._transport = None
         self._data = b""
         self._listener.undecided.discard(self)

@@ -22,7 +22,7 @@ def _any(_body: bytes) -> bool:
     return True
 
 
-def _asks_for_health(body: bytes) -> bool:
+def _is_health_check(body: bytes) -> bool:
     request = RangeRequest.FromString(body)
     return request.key == HEALTH_KEY and not request.range_end
 
@@ -36,7 +36,7 @@ ANSWERED: Final[Mapping[str, Callable[[bytes], bool]]] = {
     "/etcdserverpb.Maintenance/Alarm": _lists_alarms,
     "/etcdserverpb.Cluster/MemberList": _any,
     "/etcdserverpb.Auth/Authenticate": _any,
-    "/etcdserverpb.KV/Range": _asks_for_health,
+    "/etcdserverpb.KV/Range": _is_health_check,
 }  # path: accepts the request
 
 

@@ -49,7 +49,7 @@ class PlainRequests:
         self._on_end = on_end
         self._requests: dict[int, PlainRequest] = {}
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Handle an event of a plain request."""
         kind, stream_id, head, body = event
         if kind == OPENED:
@@ -101,7 +101,7 @@ class PlainRequest:
         self._is_over = False  # the answer was sent, or the client disconnected
         self._is_lost = False  # the client disconnected
         self._is_running = False  # the application was called
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self.has_room = asyncio.Event()  # the client reads the answer
         self.has_room.set()
         self._task: asyncio.Task[None] | None = None
@@ -111,18 +111,18 @@ class PlainRequest:
 
     def add(self, piece: bytes) -> None:
         self._body.append(piece)
-        self._news.set()
+        self._wakeup.set()
 
     def end_body(self) -> None:
         self._is_whole = True
-        self._news.set()
+        self._wakeup.set()
 
     def lose(self) -> None:
         """Handle a disconnect. The application learns of it from `receive` and `send`, or is cancelled."""
         if not self._is_over and self._is_running and ends_with_client(self._scope):
             self.abort()
         self._is_over = self._is_lost = True
-        self._news.set()
+        self._wakeup.set()
         self.has_room.set()
 
     def abort(self) -> None:
@@ -148,15 +148,15 @@ class PlainRequest:
 
     async def _receive(self) -> Message:
         while not self._is_over and (self._is_read or not (self._body or self._is_whole)):
-            self._news.clear()
-            await self._news.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
         if self._is_over:
             return {"type": "http.disconnect"}
         body = b"".join(self._body)
         self._body.clear()
         self._is_read = self._is_whole
         if body:
-            self._requests.engine.receiver.took(self._stream_id, len(body))
+            self._requests.engine.receiver.consumed(self._stream_id, len(body))
             self._requests.flush_soon()
         return {"type": "http.request", "body": body, "more_body": not self._is_whole}
 
@@ -180,7 +180,7 @@ class PlainRequest:
                 self._is_over = True
                 engine.sender.finish_plain(self._stream_id)
         if self._is_over:
-            self._news.set()
+            self._wakeup.set()
         self._requests.flush_soon()
 
 

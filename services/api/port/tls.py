@@ -108,7 +108,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
         if self._closing:
             return
         self._incoming.write(data)
-        if self._ready or self._shake(data):
+        if self._ready or self._handshake(data):
             self._read()
 
     def eof_received(self) -> None:
@@ -118,7 +118,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
             if self._silent:
                 log.debug("a connection ended before it said anything")
             else:
-                self._tell(CLOSED)
+                self._log_rejection(CLOSED)
         self.close()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -143,7 +143,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
         """End a handshake and log the reason. `linger` leaves the client time to read the alert before the connection
         closes.
         """
-        self._tell(cause)
+        self._log_rejection(cause)
         self._closing = True
         self._end_handshake()
         if self._transport is None or self._transport.is_closing():
@@ -155,7 +155,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
         else:
             self._transport.close()
 
-    def _shake(self, data: bytes) -> bool:
+    def _handshake(self, data: bytes) -> bool:
         """Continue the handshake. Returns true once it is complete and the client is admitted."""
         transport = self._transport
         assert transport is not None, "octets came before the connection"
@@ -198,7 +198,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
             self._timer.cancel()
             self._timer = None
 
-    def _tell(self, cause: str) -> None:
+    def _log_rejection(self, cause: str) -> None:
         self._port.refusals.tell(self._address, cause)
 
     @property

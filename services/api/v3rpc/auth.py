@@ -73,9 +73,9 @@ class Auth:
         self._tasks: set[asyncio.Task[bytes]] = set()
 
     def routes(self) -> dict[str, Route]:
-        reads = {f"{SERVICE}/{name}": Route(self._passing(name, self._ring.reads, op)) for name, op in READS.items()}
+        reads = {f"{SERVICE}/{name}": Route(self._forwarder(name, self._ring.reads, op)) for name, op in READS.items()}
         changes = {
-            f"{SERVICE}/{name}": Route(self._passing(name, self._ring.writes, op)) for name, op in CHANGES.items()
+            f"{SERVICE}/{name}": Route(self._forwarder(name, self._ring.writes, op)) for name, op in CHANGES.items()
         }
         return {
             **reads,
@@ -97,7 +97,7 @@ class Auth:
             await self._permission.require(Need.ADMIN, context, expires_at)
             if not request.options.no_password:
                 request.hashedPassword = await self._hashed(password)
-            return await self._ask(
+            return await self._call(
                 self._ring.writes, Op.USER_ADD, request.SerializeToString(), expires_at, context.identity
             )
 
@@ -111,7 +111,7 @@ class Auth:
             await self._permission.require(Need.ADMIN, context, expires_at)
             if password:  # without a password, etcd stores the given hash; an empty hash matches no password
                 request.hashedPassword = await self._hashed(password)
-            return await self._ask(
+            return await self._call(
                 self._ring.writes, Op.USER_CHANGE_PASSWORD, request.SerializeToString(), expires_at, context.identity
             )
 
@@ -119,7 +119,7 @@ class Auth:
 
     # --- parts -------------------------------------------------------------------------------------------------------
 
-    def _passing(self, name: str, lane: Lane, op: Op) -> Unary:
+    def _forwarder(self, name: str, lane: Lane, op: Op) -> Unary:
         request = GetMessageClass(DESCRIPTOR.services_by_name["Auth"].methods_by_name[name].input_type)
 
         def start(body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
@@ -130,7 +130,7 @@ class Auth:
 
     async def _token(self, name: str, password: str, expires_at: float | None) -> bytes:
         while True:
-            found = await self._ask(self._ring.reads, Op.CREDENTIALS, name.encode(), expires_at)
+            found = await self._call(self._ring.reads, Op.CREDENTIALS, name.encode(), expires_at)
             credentials = Credentials.unpack(found)
             if credentials.no_password:
                 raise CallFailed(errors.NO_PASSWORD_USER)
@@ -140,7 +140,7 @@ class Auth:
             token = self._signer.sign(Caller(name, revision), time.time()) if self._signer is not None else ""
             grant = TokenGrant(name, "" if token else _letters(), revision)
             try:
-                given = await self._ask(self._ring.writes, Op.AUTHENTICATE, grant.pack(), expires_at)
+                given = await self._call(self._ring.writes, Op.AUTHENTICATE, grant.pack(), expires_at)
             except CallFailed as failed:
                 if failed.error.text != errors.AUTH_OLD_REVISION.text:
                     raise
@@ -150,7 +150,7 @@ class Auth:
     async def _hashed(self, password: str) -> str:
         return base64.b64encode(await self._passwords.hash(password)).decode()
 
-    async def _ask(self, lane: Lane, op: Op, body: bytes, expires_at: float | None, identity: bytes = b"") -> bytes:
+    async def _call(self, lane: Lane, op: Op, body: bytes, expires_at: float | None, identity: bytes = b"") -> bytes:
         return await response_of(lambda done: self._ring.add(lane, op, body, done, expires_at, identity))
 
     def _start(self, work: Coroutine[Any, Any, bytes], done: Done) -> Cancel:

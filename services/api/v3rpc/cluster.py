@@ -28,13 +28,13 @@ class Cluster:
         self._permission = Permission(ring)
 
     def routes(self) -> dict[str, Route]:
-        return {f"/etcdserverpb.Cluster/{name}": Route(self._passing(op, need)) for name, (op, need) in _OPS.items()}
+        return {f"/etcdserverpb.Cluster/{name}": Route(self._forwarder(op, need)) for name, (op, need) in _OPS.items()}
 
-    def _passing(self, op: ClusterOp, need: Need) -> Unary:
+    def _forwarder(self, op: ClusterOp, need: Need) -> Unary:
         def start(body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel:
             call = Deferred()
-            go_on = partial(call.start, partial(self._ring.call, op, body, done, expires_at))
-            self._permission.ask(need, context, done, expires_at, go_on)
+            proceed = partial(call.start, partial(self._ring.call, op, body, done, expires_at))
+            self._permission.check(need, context, done, expires_at, proceed)
             return call.cancel
 
         return start

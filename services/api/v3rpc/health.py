@@ -51,7 +51,7 @@ class _Watch:
 
     def send(self, body: bytes) -> None:
         is_known = not HealthCheckRequest.FromString(body).service
-        self._ring.soon(self._say, SERVING if is_known else SERVICE_UNKNOWN)
+        self._ring.soon(self._send_response, SERVING if is_known else SERVICE_UNKNOWN)
 
     def half_close(self) -> None:
         """The client has no more requests. The response stream stays open."""
@@ -65,6 +65,6 @@ class _Watch:
     def resume(self) -> None:
         """See `pause`."""
 
-    def _say(self, status: bytes) -> None:
+    def _send_response(self, status: bytes) -> None:
         if not self._is_over:
             self._responses.send(status)

@@ -164,6 +164,6 @@ class KV:
 
         try:
             body = revision.to_bytes(8, "little")
-            self._ring.add(self._ring.patient, Op.COMPACTED, body, compacted, expires_at, NODE)
+            self._ring.add(self._ring.slow_reads, Op.COMPACTED, body, compacted, expires_at, NODE)
         except CallFailed as failed:
             done(failed.error, b"")

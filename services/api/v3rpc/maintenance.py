@@ -62,24 +62,26 @@ class Maintenance:
 
     def defragment(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         DefragmentRequest.FromString(body)
-        self._ring.add(self._ring.patient, Op.DEFRAGMENT, body, done, expires_at, context.identity)
+        self._ring.add(self._ring.slow_reads, Op.DEFRAGMENT, body, done, expires_at, context.identity)
 
     def hash(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         HashRequest.FromString(body)
-        self._ring.add(self._ring.patient, Op.HASH, body, done, expires_at, context.identity)
+        self._ring.add(self._ring.slow_reads, Op.HASH, body, done, expires_at, context.identity)
 
     def hash_kv(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         HashKVRequest.FromString(body)
-        self._ring.add(self._ring.patient, Op.HASH_KV, body, done, expires_at, context.identity)
+        self._ring.add(self._ring.slow_reads, Op.HASH_KV, body, done, expires_at, context.identity)
 
     def move_leader(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
-        self._pass_on(ClusterOp.MOVE_LEADER, body, context, done, expires_at)
+        self._forward(ClusterOp.MOVE_LEADER, body, context, done, expires_at)
 
     def downgrade(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
-        self._pass_on(ClusterOp.DOWNGRADE, body, context, done, expires_at)
+        self._forward(ClusterOp.DOWNGRADE, body, context, done, expires_at)
 
-    def _pass_on(self, op: ClusterOp, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
-        self._permission.ask(Need.ADMIN, context, done, expires_at, lambda: self._ring.call(op, body, done, expires_at))
+    def _forward(self, op: ClusterOp, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+        self._permission.check(
+            Need.ADMIN, context, done, expires_at, lambda: self._ring.call(op, body, done, expires_at)
+        )
 
     def status(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         """Ask storage and consensus at once. Answer with both results merged, or with the first error.
@@ -96,7 +98,7 @@ class Maintenance:
         shares: list[bytes] = []
         is_over = False
 
-        def take(error: EtcdError | None, share: bytes) -> None:
+        def collect(error: EtcdError | None, share: bytes) -> None:
             nonlocal is_over
             if is_over:
                 return
@@ -110,13 +112,13 @@ class Maintenance:
                 done(None, self._composed(shares))
 
         if "storage" in hung:
-            take(None, self._without_storage())
+            collect(None, self._without_storage())
         else:
-            self._ring.add(self._ring.local, Op.STATUS, body, take, expires_at, context.identity)
+            self._ring.add(self._ring.local, Op.STATUS, body, collect, expires_at, context.identity)
         if "consensus" in hung:
-            take(None, StatusResponse(errors=[errors.NO_LEADER.text]).SerializeToString())
+            collect(None, StatusResponse(errors=[errors.NO_LEADER.text]).SerializeToString())
         else:
-            self._ring.call(ClusterOp.STATUS, body, take, expires_at)
+            self._ring.call(ClusterOp.STATUS, body, collect, expires_at)
 
     def _without_storage(self) -> bytes:
         """Replace the share of storage by the size of its file. It is never 0, because etcdctl divides by it."""

@@ -20,14 +20,14 @@ class Permission:
     def __init__(self, ring: Ring) -> None:
         self._ring = ring
 
-    def ask(
-        self, need: Need, context: Context, done: Done, expires_at: float | None, go_on: Callable[[], object]
+    def check(
+        self, need: Need, context: Context, done: Done, expires_at: float | None, proceed: Callable[[], object]
     ) -> None:
-        """Call `go_on` if the caller has permission, else `done` with the refusal. `go_on` may raise CallFailed."""
+        """Call `proceed` if the caller has permission, else `done` with the refusal. `proceed` may raise CallFailed."""
         self._ring.add(
-            self._ring.local, Op.PERMISSION, bytes((need,)), after(done, go_on), expires_at, context.identity
+            self._ring.local, Op.PERMISSION, bytes((need,)), after(done, proceed), expires_at, context.identity
         )
 
     async def require(self, need: Need, context: Context, expires_at: float | None) -> None:
         """Return if the caller has permission. Raises CallFailed."""
-        await response_of(lambda done: self.ask(need, context, done, expires_at, lambda: done(None, b"")))
+        await response_of(lambda done: self.check(need, context, done, expires_at, lambda: done(None, b"")))

@@ -76,7 +76,7 @@ class RangeStream:
         self._keys = 0  # keys sent so far
         self._header = b""  # of the first part
         self._last = b""  # the last part, until the keys behind it are counted
-        self._has_looked_again = False  # the caller was identified a second time
+        self._has_retried = False  # the caller was identified a second time
         self._is_paused = False
         self._is_waiting = False  # until the caller can accept more
         self._is_over = False
@@ -112,12 +112,12 @@ class RangeStream:
         self._is_paused = False
         if self._is_waiting:
             self._is_waiting = False
-            self._ring.soon(self._ask)
+            self._ring.soon(self._request_part)
 
     def _identified(self, error: EtcdError | None) -> None:
-        self._ring.soon(*((self._end, error) if error else (self._ask,)))
+        self._ring.soon(*((self._end, error) if error else (self._request_part,)))
 
-    def _ask(self) -> None:
+    def _request_part(self) -> None:
         """Request the next part. Only the first part may need a read index, as the others are read at its revision."""
         request = self._request
         assert request is not None
@@ -143,19 +143,19 @@ class RangeStream:
             request.revision = request.revision if request.revision > 0 else part.revision
         self._keys += part.keys
         if part.has_more and self._keys != self._limit:
-            self._say(part.pairs)
+            self._send_response(part.pairs)
             request.key = part.last_key + b"\0"
             limit = next_limit(request.limit, len(part.pairs), self._part_bytes)
             request.limit = min(limit, self._limit - self._keys) if self._limit else limit
             if self._is_paused:
                 self._is_waiting = True
             else:
-                self._ask()
+                self._request_part()
         elif part.has_more:
             request.key = part.last_key + b"\0"
             request.count_only, request.limit = True, 0
             self._last = part.pairs
-            self._ask()
+            self._request_part()
         else:
             self._finish(part.pairs, RangeResponse(count=self._keys))
 
@@ -167,24 +167,24 @@ class RangeStream:
             count = self._keys + RangeResponse.FromString(body).count
             self._finish(self._last, RangeResponse(more=True, count=count))
         else:
-            self._say(body)
+            self._send_response(body)
             self._end(None)
 
     def _finish(self, pairs: bytes, end: RangeResponse) -> None:
-        self._say(self._header + pairs + end.SerializeToString())
+        self._send_response(self._header + pairs + end.SerializeToString())
         self._end(None)
 
     def _fail(self, error: EtcdError) -> None:
         """End with an error. If users or roles changed before anything was sent, identify the caller again and retry
         once.
         """
-        if error == errors.AUTH_OLD_REVISION and not self._is_over and not self._has_looked_again:
-            self._has_looked_again = True
+        if error == errors.AUTH_OLD_REVISION and not self._is_over and not self._has_retried:
+            self._has_retried = True
             self._callers.identify(self._context, self._identified)
         else:
             self._end(error)
 
-    def _say(self, response: bytes) -> None:
+    def _send_response(self, response: bytes) -> None:
         if not self._is_over:
             self._responses.send(b"".join((FIELD, varint(len(response)), response)))
 

@@ -52,15 +52,15 @@ class Download:
         self._head = b""  # of the stream, until it contains the size of the file
         self._remaining_bytes = 0
         self._digest = b""
-        self._is_asked = False
+        self._is_requested = False
         self._is_paused = False
         self._is_over = False
 
     def send(self, body: bytes) -> None:
         SnapshotRequest.FromString(body)
-        if not self._is_asked:
-            self._is_asked = True
-            self._callers.identify(self._context, self._ask_members)
+        if not self._is_requested:
+            self._is_requested = True
+            self._callers.identify(self._context, self._request_members)
 
     def half_close(self) -> None:
         """The single request was sent."""
@@ -81,17 +81,17 @@ class Download:
 
     # --- requests ---
 
-    def _ask_members(self, error: EtcdError | None) -> None:
+    def _request_members(self, error: EtcdError | None) -> None:
         """Request the member list, which becomes part of the file. This works without a quorum."""
         if error:
             self._ring.soon(self._end, error)
             return
         try:
-            self._ring.call(ClusterOp.MEMBER_LIST, MemberListRequest().SerializeToString(), self._ask_storage)
+            self._ring.call(ClusterOp.MEMBER_LIST, MemberListRequest().SerializeToString(), self._request_backup)
         except CallFailed as failed:
             self._ring.soon(self._end, failed.error)
 
-    def _ask_storage(self, error: EtcdError | None, members: bytes) -> None:
+    def _request_backup(self, error: EtcdError | None, members: bytes) -> None:
         if self._is_over:
             return
         if error:
@@ -100,7 +100,7 @@ class Download:
         try:
             self._listen()
             order = pack_order(self._path, members)
-            self._ring.add(self._ring.patient, Op.SNAPSHOT, order, self._answered, identity=self._context.identity)
+            self._ring.add(self._ring.slow_reads, Op.SNAPSHOT, order, self._answered, identity=self._context.identity)
         except CallFailed as failed:
             self._end(failed.error)
 
@@ -153,15 +153,15 @@ class Download:
                 log.info("sending database snapshot to client", total_bytes=self._remaining_bytes)
         elif self._remaining_bytes:
             for start in range(0, len(data), BLOB_BYTES):
-                self._say(data[start : start + BLOB_BYTES])
+                self._send_response(data[start : start + BLOB_BYTES])
         else:
             self._digest += data
             if len(self._digest) == DIGEST_BYTES:
-                self._say(self._digest)
+                self._send_response(self._digest)
                 log.info("successfully sent database snapshot to client", total_bytes=SIZE.unpack(self._head)[0])
                 self._end(None)
 
-    def _say(self, blob: bytes) -> None:
+    def _send_response(self, blob: bytes) -> None:
         """Send a SnapshotResponse. It is encoded by hand, as a message object would copy the blob twice more."""
         self._remaining_bytes = max(0, self._remaining_bytes - len(blob))  # the digest follows the last blob
         remaining = b"\x10" + varint(self._remaining_bytes) if self._remaining_bytes else b""

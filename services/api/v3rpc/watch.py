@@ -19,9 +19,9 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed, Code, EtcdError
 from quorate.wire.messages import Op
 
-ASKED_MAX: Final = 4_096  # unanswered questions of all streams; a fifth of the ring's limit
+CHECKS_MAX: Final = 4_096  # unanswered questions of all streams; a fifth of the ring's limit
 PROGRESS_SPREAD: Final = 0.1  # of the interval, so that streams opened together do not all wake at once
-ASK_AGAIN_S: Final = 0.1  # after a failed question to storage
+RETRY_S: Final = 0.1  # after a failed question to storage
 
 
 class Watch:
@@ -42,7 +42,7 @@ class Watch:
         self._limits = limits
         self._progress_interval_s = progress_interval_s
         self._random = random
-        self._asked = 0  # unanswered questions
+        self._checks_running = 0  # unanswered questions
         self._unasked: deque[Callable[[], None]] = deque()  # bounded by PLACES_MAX
 
     def streams(self) -> dict[str, StreamRoute]:
@@ -52,34 +52,34 @@ class Watch:
         return _Call(self, self._ring, context, responses)
 
     def stream(self, context: Context, call: _Call) -> Stream:
-        return Stream(self._watches, partial(self._ask, context), call, self._limits.request_bytes_max)
+        return Stream(self._watches, partial(self._queue_check, context), call, self._limits.request_bytes_max)
 
     def progress_in(self) -> float:
         """Seconds until the next progress notification of a stream."""
         return self._progress_interval_s * (1 + PROGRESS_SPREAD * self._random.random())
 
-    def _ask(self, context: Context, key: bytes, range_end: bytes, answered: Answered) -> None:
-        """Queue a question to storage. At most ASKED_MAX are in progress, so that other calls still fit on the ring."""
+    def _queue_check(self, context: Context, key: bytes, range_end: bytes, answered: Answered) -> None:
+        """Queue a check by storage. At most CHECKS_MAX are in progress, so that other calls still fit on the ring."""
 
-        def told(refusal: str, header: bytes) -> None:
+        def checked(refusal: str, header: bytes) -> None:
             if self._unasked:
                 self._unasked.popleft()()
             else:
-                self._asked -= 1
+                self._checks_running -= 1
             answered(refusal, header)
 
-        ask = partial(self._put, context, key, range_end, told)
-        if self._asked < ASKED_MAX:
-            self._asked += 1
-            ask()
+        check = partial(self._check, context, key, range_end, checked)
+        if self._checks_running < CHECKS_MAX:
+            self._checks_running += 1
+            check()
         else:
-            self._unasked.append(ask)
+            self._unasked.append(check)
 
-    def _put(self, context: Context, key: bytes, range_end: bytes, answered: Answered) -> None:
+    def _check(self, context: Context, key: bytes, range_end: bytes, answered: Answered) -> None:
         """Request a count of the range. Storage checks permissions as for a read, and only the header of the answer is
         used.
         """
-        question = RangeRequest(key=key, range_end=range_end, serializable=True, count_only=True)
+        request = RangeRequest(key=key, range_end=range_end, serializable=True, count_only=True)
 
         def done(error: EtcdError | None, body: bytes) -> None:
             if error is None:
@@ -92,13 +92,13 @@ class Watch:
                 answered(error.go_text, b"")
 
         def again() -> None:
-            self._ring.at(self._ring.now() + ASK_AGAIN_S, self._put, context, key, range_end, answered)
+            self._ring.at(self._ring.now() + RETRY_S, self._check, context, key, range_end, answered)
 
         def identified(error: EtcdError | None) -> None:
             if error:
                 self._ring.soon(done, error, b"")
                 return
-            body = question.SerializeToString()
+            body = request.SerializeToString()
             try:
                 self._ring.add(self._ring.local, Op.RANGE, body, done, identity=context.identity)
             except CallFailed:
@@ -140,7 +140,7 @@ class _Call:
 
     def resume(self) -> None:
         self._is_paused = False
-        self._ring.soon(self._go_on)
+        self._ring.soon(self._proceed)
 
     # --- the stream ------------------------------------------------------------------------------------------
 
@@ -148,7 +148,7 @@ class _Call:
         self._responses.send_framed(messages)
         return not self._is_paused
 
-    def _go_on(self) -> None:
+    def _proceed(self) -> None:
         if not self._is_over and not self._is_paused:
             self._stream.writable()
 

@@ -30,7 +30,7 @@ from quorate.wire.watching import Form
 
 QUEUE_BYTES_MAX: Final = 1024 * 1024
 WRITE_BYTES_MAX: Final = 256 * 1024  # composed at once; messages for many watchers multiply the size of a value
-ASKED_MAX: Final = 512  # unanswered questions of one stream, so that other streams get their turn
+CHECKS_MAX: Final = 512  # unanswered questions of one stream, so that other streams get their turn
 RESTS_KEPT: Final = 4096  # cached; ids are counted from 0 on each stream, so most streams share them
 INVALID_WATCH_ID: Final = -1
 FRAGMENT_OVERHEAD_BYTES: Final = 512 * 1024  # etcd's grpcOverheadBytes, on top of max-request-bytes
@@ -48,9 +48,10 @@ class Client(Protocol):
 
 
 Answered = Callable[[str, bytes], None]
-Ask = Callable[[bytes, bytes, Answered], None]
-"""`ask(key, range_end, answered)`: may the caller read this? Answered, not before it returns, with why not (empty: they
-may) and the header field of a response at the current revision (empty if that is not known)."""
+CheckAccess = Callable[[bytes, bytes, Answered], None]
+"""`check_access(key, range_end, answered)` checks the caller's right to read. `answered` is called later, with the
+reason of a refusal (empty if allowed) and the header field of a response at the current revision (empty if unknown).
+"""
 
 
 class Group(Interest):
@@ -120,12 +121,12 @@ class Request:
 class Stream:
     """One Watch call."""
 
-    def __init__(self, watches: Watches, ask: Ask, client: Client, request_bytes_max: int) -> None:
+    def __init__(self, watches: Watches, check_access: CheckAccess, client: Client, request_bytes_max: int) -> None:
         self.stream = 0
         self.is_held = False
         self.is_blocked = False  # the client accepts no data now
         self._watches = watches
-        self._ask = ask
+        self._check_access = check_access
         self._client = client
         self._response_bytes_max = request_bytes_max + FRAGMENT_OVERHEAD_BYTES
         self._watchers: dict[int, Group | None] = {}  # None: compacted, and not yet cancelled by the client
@@ -136,7 +137,7 @@ class Stream:
         self._starts: dict[int, int] = {}  # start revisions that were in the future
         self._notified: dict[int, None] = {}  # watchers with progress_notify
         self._requests: deque[Request] = deque()
-        self._asked = 0  # requests with a question at storage
+        self._checks_running = 0  # requests with a question at storage
         self._unasked: deque[Request] = deque()  # requests whose question is not sent yet
         self._queue: deque[Callable[[], None]] = deque()
         self._queue_bytes = 0
@@ -149,8 +150,8 @@ class Stream:
         """Handle a message of the client. Raises DecodeError for an invalid one, and CallFailed when the worker has no
         place left.
         """
-        asked = rpc_pb2.WatchRequest.FromString(message)
-        kind = asked.WhichOneof("request_union")
+        wanted = rpc_pb2.WatchRequest.FromString(message)
+        kind = wanted.WhichOneof("request_union")
         if kind is None:
             return
         if self._watches.places >= PLACES_MAX:
@@ -160,9 +161,9 @@ class Stream:
         self._requests.append(request)
         if kind == "progress_request":
             request.is_answered = True
-            self._carry_out()
-        elif self._asked < ASKED_MAX:
-            self._ask_about(request, asked)
+            self._process_answered()
+        elif self._checks_running < CHECKS_MAX:
+            self._check_request(request, wanted)
         else:
             self._unasked.append(request)
 
@@ -192,49 +193,49 @@ class Stream:
     def tick(self) -> None:
         """A progress notification is due."""
         if self._notified and not self.is_blocked:
-            self._watches.ask_progress(self, by_client=False)
+            self._watches.request_progress(self, by_client=False)
 
     # --- requests ------------------------------------------------------------------------------------------
 
-    def _ask_about(self, request: Request, asked: rpc_pb2.WatchRequest) -> None:
+    def _check_request(self, request: Request, wanted: rpc_pb2.WatchRequest) -> None:
         """Ask storage about a request to create or cancel a watcher."""
 
         def answered(refusal: str, header: bytes) -> None:
-            self._asked -= 1
+            self._checks_running -= 1
             request.is_answered = True
             request.refusal = refusal
             request.header = header or self._watches.header(self._watches.revision)
-            self._carry_out()
+            self._process_answered()
             if self._unasked:
                 next_one = self._unasked.popleft()
-                self._ask_about(next_one, rpc_pb2.WatchRequest.FromString(next_one.message))
+                self._check_request(next_one, rpc_pb2.WatchRequest.FromString(next_one.message))
 
-        self._asked += 1
-        create = asked.create_request  # empty for a cancel request
-        self._ask(create.key or b"\0", create.range_end, answered)
+        self._checks_running += 1
+        create = wanted.create_request  # empty for a cancel request
+        self._check_access(create.key or b"\0", create.range_end, answered)
 
-    def _carry_out(self) -> None:
+    def _process_answered(self) -> None:
         """Carry out the requests whose answers have arrived, in the order of the requests."""
         requests = self._requests
         while requests and requests[0].is_answered:
             request = requests.popleft()
             self._watches.places -= 1
-            asked = rpc_pb2.WatchRequest.FromString(request.message)
-            match asked.WhichOneof("request_union"):
+            wanted = rpc_pb2.WatchRequest.FromString(request.message)
+            match wanted.WhichOneof("request_union"):
                 case "create_request":
-                    self._create(asked.create_request, request.refusal, request.header)
+                    self._create(wanted.create_request, request.refusal, request.header)
                 case "cancel_request":
-                    self._cancel(asked.cancel_request.watch_id, request.header)
+                    self._cancel(wanted.cancel_request.watch_id, request.header)
                 case "progress_request":
                     if self._watchers:
-                        self._watches.ask_progress(self, by_client=True)
+                        self._watches.request_progress(self, by_client=True)
 
     def _create(self, create: rpc_pb2.WatchCreateRequest, refusal: str, header: bytes) -> None:
         revision = rpc_pb2.WatchResponse.FromString(header).header.revision
         create.key = create.key or b"\0"
         refusal = refusal or self._refusal(create)
         if refusal:
-            self._say(
+            self._send_response(
                 header
                 + rpc_pb2.WatchResponse(
                     watch_id=INVALID_WATCH_ID, created=True, canceled=True, cancel_reason=refusal
@@ -259,7 +260,7 @@ class Stream:
             self._starts[watch_id] = create.start_revision
         if create.progress_notify:
             self._notified[watch_id] = None
-        self._say(header + rpc_pb2.WatchResponse(watch_id=watch_id, created=True).SerializeToString())
+        self._send_response(header + rpc_pb2.WatchResponse(watch_id=watch_id, created=True).SerializeToString())
         self._watches.open(group)
 
     def _refusal(self, create: rpc_pb2.WatchCreateRequest) -> str:
@@ -291,7 +292,7 @@ class Stream:
         else:
             group.remove(_rest(watch_id))
             self._close_if_empty(group)
-        self._say(header + rpc_pb2.WatchResponse(watch_id=watch_id, canceled=True).SerializeToString())
+        self._send_response(header + rpc_pb2.WatchResponse(watch_id=watch_id, canceled=True).SerializeToString())
 
     def _close_if_empty(self, group: Group) -> None:
         if group:
@@ -305,51 +306,51 @@ class Stream:
 
     # --- events from the watch process ------------------------------------------------------------------------
 
-    def told_events(self, interest: Interest, response: Response) -> None:
+    def on_events(self, interest: Interest, response: Response) -> None:
         assert isinstance(interest, Group)
         if self.is_blocked or self._queue:
-            self._put_aside(lambda: self._write_events(interest, response), len(response.events))
+            self._defer(lambda: self._write_events(interest, response), len(response.events))
         else:
             self._write_events(interest, response)
 
-    def told_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
+    def on_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
         assert isinstance(interest, Group)
         if isinstance(peer, Group):
             peer.joins += 1
             self._watches.join(interest, peer)
-        self._in_turn(lambda: self._set_synced(interest))
+        self._in_order(lambda: self._set_synced(interest))
 
-    def told_behind(self, interest: Interest) -> None:
+    def on_behind(self, interest: Interest) -> None:
         assert isinstance(interest, Group)
-        self._in_turn(lambda: self._set_behind(interest))
+        self._in_order(lambda: self._set_behind(interest))
 
-    def told_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
+    def on_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
         assert isinstance(interest, Group)
         assert isinstance(into, Group)
-        self._in_turn(lambda: self._join(interest, into, is_joined))
+        self._in_order(lambda: self._join(interest, into, is_joined))
 
-    def told_compacted(self, interest: Interest, compact_revision: int) -> None:
+    def on_compacted(self, interest: Interest, compact_revision: int) -> None:
         assert isinstance(interest, Group)
-        self._in_turn(lambda: self._lose(interest, compact_revision))
+        self._in_order(lambda: self._lose(interest, compact_revision))
 
-    def told_progress(self, revision: int, by_client: bool) -> None:
+    def on_progress(self, revision: int, by_client: bool) -> None:
         self._answer(lambda: self._progress(revision, by_client))
 
     # --- the queue -------------------------------------------------------------------------------------------
 
-    def _in_turn(self, step: Callable[[], None]) -> None:
+    def _in_order(self, step: Callable[[], None]) -> None:
         if self.is_blocked or self._queue:
-            self._put_aside(step, 0)
+            self._defer(step, 0)
         else:
             step()
 
-    def _put_aside(self, step: Callable[[], None], size: int) -> None:
+    def _defer(self, step: Callable[[], None], size: int) -> None:
         self._queue.append(step)
         self._queue_bytes += size + 200
         if self._queue_bytes > QUEUE_BYTES_MAX and not self.is_held:
             self._watches.hold(self)
 
-    def _say(self, message: bytes) -> None:
+    def _send_response(self, message: bytes) -> None:
         """Send a single message, in order."""
         self._answer(lambda: self._write_alone(message))
 
@@ -358,7 +359,7 @@ class Stream:
         cannot send requests without limit.
         """
 
-        def taken() -> None:
+        def sent() -> None:
             self._unread -= 1
             self._watches.places -= 1
             step()
@@ -366,7 +367,7 @@ class Stream:
         if self.is_blocked or self._queue:
             self._unread += 1
             self._watches.places += 1
-            self._put_aside(taken, 0)
+            self._defer(sent, 0)
         else:
             step()
 

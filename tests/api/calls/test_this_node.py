@@ -7,14 +7,14 @@ import pytest
 
 from harness.deadlines import until
 from harness.fakes.ring import LEADER
-from quorate.api.calls.this_node import Fellows, ThisNode
+from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.api.worker import Worker, run, worker
 
 
 def node(door: Worker) -> ThisNode:
-    return ThisNode(door.ring, door.calls, Fellows(door.ring, 0, 1, str))
+    return ThisNode(door.ring, door.calls, OtherWorkers(door.ring, 0, 1, str))
 
 
 def test_status_is_both_shares() -> None:

@@ -97,7 +97,7 @@ def test_queued_messages_of_a_stream_are_limited_and_stay_in_order() -> None:
     while client.server.sender.has_output:
         payloads += [payload for kind, _, _, payload in client.take() if kind == frames.DATA]
     assert b"".join(payloads) == b"".join(message(b"%08d" % number) for number in range(sent + 1))
-    assert [1] == client.server.sender.take_unblocked()
+    assert [1] == client.server.sender.pop_unblocked()
 
 
 def test_initial_window_may_change_both_ways_under_a_stream() -> None:
@@ -140,11 +140,11 @@ def test_a_producer_is_blocked_and_notified_when_it_may_continue() -> None:
     assert client.server.sender.send(1, b"a" * 5_000)
     assert not client.server.sender.send(1, b"a" * 6_000)
     client.take()
-    assert client.server.sender.take_unblocked() == []
+    assert client.server.sender.pop_unblocked() == []
     client.give(frames.window_update(1, 8_000))
     client.take()
-    assert client.server.sender.take_unblocked() == [1]
-    assert client.server.sender.take_unblocked() == []
+    assert client.server.sender.pop_unblocked() == [1]
+    assert client.server.sender.pop_unblocked() == []
     assert client.server.sender.send(1, b"a")
 
 

@@ -47,7 +47,7 @@ def test_ids_are_counted_from_zero_and_skip_those_in_use(world: World, client: C
 def test_permissions_of_few_watch_requests_are_checked_at_a_time(
     world: World, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch_stream, "ASKED_MAX", 3)
+    monkeypatch.setattr(watch_stream, "CHECKS_MAX", 3)
     for _ in range(10):
         client.create(b"a")
     client.cancel(4)
@@ -116,7 +116,7 @@ def test_a_caller_without_permission_gets_a_text(world: World) -> None:
         answered(reason, b"")
 
     client = world.client()
-    client.stream._ask = refuse
+    client.stream._check_access = refuse
     client.create(b"a")
     assert client.responses[0].cancel_reason == reason
     assert client.responses[0].watch_id == -1

@@ -82,7 +82,7 @@ class Watcher:
         if self.is_held:
             watches.resume(self)
         elif choice < 0.4 or self._is_settled:
-            watches.ask_progress(self, True)
+            watches.request_progress(self, True)
         elif choice < 0.6:
             watches.hold(self)
         elif choice < 0.7:
@@ -145,7 +145,7 @@ class Watcher:
 
     # Responses
 
-    def told_events(self, interest: Interest, response: Response) -> None:
+    def on_events(self, interest: Interest, response: Response) -> None:
         if interest is not self._interest:
             return
         answer = rpc.WatchResponse.FromString(response.header + response.events)
@@ -159,18 +159,18 @@ class Watcher:
         self._answers.append(Told(answer.header.revision, tuple(events)))
         self._next_revision = events[-1].revision + 1
 
-    def told_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
+    def on_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
         if interest is self._interest:
             self._synced = True
 
-    def told_behind(self, interest: Interest) -> None:
+    def on_behind(self, interest: Interest) -> None:
         if interest is self._interest:
             self._synced = False
 
-    def told_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
+    def on_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
         raise AssertionError("it asked for nothing of the kind")
 
-    def told_compacted(self, interest: Interest, compact_revision: int) -> None:
+    def on_compacted(self, interest: Interest, compact_revision: int) -> None:
         """The next revisions were compacted. Start a new watch at the compact revision."""
         if interest is not self._interest:
             return
@@ -183,7 +183,7 @@ class Watcher:
         self._interest = Interest(self, self._key, self._range_end, self._form, self._next_revision)
         watches.open(self._interest)
 
-    def told_progress(self, revision: int, by_client: bool) -> None:
+    def on_progress(self, revision: int, by_client: bool) -> None:
         """Pass a progress notification on only after all events before it, as a stream does."""
         if self._synced and self._interest is not None:
             self._answers.append(Told(revision, ()))

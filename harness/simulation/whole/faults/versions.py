@@ -38,7 +38,7 @@ def new_feature(attack: Attack) -> None:
 
     def ask() -> None:
         if node.api.ring is not None:
-            Gate(node.api.ring).ask(levels.V2_STORE, lambda *_: None, None, lambda: attack.cluster.count(USED))
+            Gate(node.api.ring).require(levels.V2_STORE, lambda *_: None, None, lambda: attack.cluster.count(USED))
 
     if node.api.process.is_up:
         node.api.process.at(attack.world.now, ask)

@@ -82,10 +82,10 @@ class RequestReader:
         # A request that arrives octet by octet is not parsed again for each octet.
         if not (self._nesting.follow(piece) or not more or len(self._text) > self._request_bytes_max):
             return [], True
-        requests = self._take_complete(more)
+        requests = self._pop_complete(more)
         return requests, more or self._bad is not None
 
-    def _take_complete(self, more: bool) -> list[bytes]:
+    def _pop_complete(self, more: bool) -> list[bytes]:
         requests = []
         start = skip_whitespace(self._text, 0)
         try:
@@ -121,7 +121,7 @@ class StreamAnswer:
         self._has_room.set()
         self._is_over = False
         self._error: EtcdError | None = None
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._started = False
 
     async def run(self, metadata: Metadata, deadline_s: float | None) -> None:
@@ -145,7 +145,7 @@ class StreamAnswer:
     def _respond(self, response: bytes) -> None:
         self._responses.append(response)
         self._waiting_bytes += len(response)
-        self._news.set()
+        self._wakeup.set()
         if self._waiting_bytes > RESPONSES_BYTES_MAX and not self._paused and self._stream is not None:
             self._paused = True
             self._has_room.clear()
@@ -154,7 +154,7 @@ class StreamAnswer:
     def _done(self, error: EtcdError | None) -> None:
         if not self._is_over:
             self._is_over, self._error = True, error
-            self._news.set()
+            self._wakeup.set()
 
     async def _feed(self, stream: CallStream, many: bool) -> None:
         """Forward the requests. A call with a single request uses the first one, and an empty body is the empty
@@ -186,8 +186,8 @@ class StreamAnswer:
 
     async def _write(self, stream: CallStream) -> None:
         while not self._is_over or self._responses:
-            await self._news.wait()
-            self._news.clear()
+            await self._wakeup.wait()
+            self._wakeup.clear()
             responses, self._responses, self._waiting_bytes = self._responses, [], 0
             for response in responses:
                 await self._line(f'{{"result":{self._codec.json(response)}}}\n'.encode())

@@ -14,7 +14,7 @@ SUBPROTOCOL: Final = "Bearer"
 COOKIE: Final = "token"
 
 
-class Conversation:
+class WebSocketCall:
     """Presents one WebSocket as an HTTP request body and a response."""
 
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -79,9 +79,9 @@ class Conversation:
             await self._send({"type": "websocket.close", "code": 1000})
 
 
-async def converse(gateway: App, scope: Scope, receive: Receive, send: Send) -> None:
+async def serve_websocket(gateway: App, scope: Scope, receive: Receive, send: Send) -> None:
     """Serve one WebSocket with the gateway."""
-    conversation = Conversation(scope, receive, send)
+    conversation = WebSocketCall(scope, receive, send)
     await conversation.accept()
     try:
         await gateway(conversation.request(), conversation.receive, conversation.send)

@@ -21,14 +21,14 @@ Way = Literal["current", "local", "heavy"]
 TRIES: Final = 2  # users or roles may change while a question is in transit
 
 
-class Exploring:
+class RingExplorer:
     """Sends questions to storage over the ring."""
 
     def __init__(self, ring: Ring, calls: Calls) -> None:
         self._ring = ring
         self._calls = calls
 
-    async def ask(
+    async def query(
         self, question: explore.Question, metadata: Metadata, deadline_s: float | None, way: Way = "current"
     ) -> explore.Answer:
         """Return the answer. Raises CallFailed."""
@@ -47,7 +47,9 @@ class Exploring:
 
     def _start(self, way: Way, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
         ring = self._ring
-        lane = {"current": ring.local if ring.is_learner else ring.reads, "local": ring.local, "heavy": ring.patient}[
-            way
-        ]
+        lane = {
+            "current": ring.local if ring.is_learner else ring.reads,
+            "local": ring.local,
+            "heavy": ring.slow_reads,
+        }[way]
         ring.add(lane, Op.EXPLORE, body, done, expires_at, context.identity)

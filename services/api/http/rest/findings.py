@@ -91,7 +91,7 @@ def percentile(samples: Samples, histogram: str, share: float) -> float:
     return below
 
 
-def judge(
+def diagnose(
     status: rpc.StatusResponse,
     members: Sequence[Member],
     samples: Samples,

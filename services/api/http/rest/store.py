@@ -41,7 +41,7 @@ TXN_BYTES_MAX: Final = 1_000_000  # of values in one transaction: below etcd's l
 class Explorer(Protocol):
     """Queries to this node's storage process that etcd's API does not have."""
 
-    async def ask(
+    async def query(
         self, question: explore.Question, metadata: Metadata, deadline_s: float | None, way: Way = "current"
     ) -> explore.Answer:
         """Raises CallFailed."""
@@ -50,7 +50,7 @@ class Explorer(Protocol):
 class NoExplorer:
     """Replaces the explorer where storage cannot be queried."""
 
-    async def ask(
+    async def query(
         self, question: explore.Question, metadata: Metadata, deadline_s: float | None, way: Way = "current"
     ) -> explore.Answer:
         raise CallFailed(errors.UNKNOWN_METHOD)
@@ -97,7 +97,7 @@ class Store:
         """Raise CallFailed for a caller who is not signed in, before expensive work. Each call is checked too."""
         question = explore.Question(rights=explore.Rights())
         try:
-            grants = (await self.services.explorer.ask(question, self.metadata, self.deadline_s)).grants
+            grants = (await self.services.explorer.query(question, self.metadata, self.deadline_s)).grants
         except CallFailed as failed:
             if failed.error.text == errors.UNKNOWN_METHOD.text:  # an older storage process
                 return
@@ -190,7 +190,7 @@ class Store:
         """
         explorer, turn = self.services.explorer, self.services.turns[name]
         if way == "current":  # waits for the quorum before it occupies the turn
-            await explorer.ask(explore.Question(rights=explore.Rights()), self.metadata, self.deadline_s)
+            await explorer.query(explore.Question(rights=explore.Rights()), self.metadata, self.deadline_s)
         await acquire(turn)
         began = time.monotonic()
 
@@ -200,7 +200,9 @@ class Store:
             rest_s = min(time.monotonic() - began, REST_S_MAX) if name == LOOP else 0
             asked.get_loop().call_later(rest_s, turn.release)
 
-        asked = asyncio.ensure_future(explorer.ask(question, self.metadata, None, "local" if way == "current" else way))
+        asked = asyncio.ensure_future(
+            explorer.query(question, self.metadata, None, "local" if way == "current" else way)
+        )
         asked.add_done_callback(release)
         try:
             return await asyncio.wait_for(asyncio.shield(asked), self.deadline_s)
@@ -213,7 +215,7 @@ class Store:
         (name,) = kind
         try:
             if name in ("rights", "moments"):
-                answer = await self.services.explorer.ask(question, self.metadata, self.deadline_s, way)
+                answer = await self.services.explorer.query(question, self.metadata, self.deadline_s, way)
             else:
                 answer = await self._explore_in_turn(question, TURNS.get(name, LOOP), way)
         except CallFailed as failed:

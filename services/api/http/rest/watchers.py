@@ -18,7 +18,7 @@ from quorate.wire.errors import CallFailed, Code, EtcdError
 
 WAITING_BYTES_MAX: Final = 1024 * 1024  # of responses that a slow client has not read yet
 REGISTERED_S: Final = 5.0
-ASK_AGAIN_S: Final = 0.1  # a watcher that is catching up does not answer a progress request
+RETRY_S: Final = 0.1  # a watcher that is catching up does not answer a progress request
 
 
 class Watcher:
@@ -33,12 +33,12 @@ class Watcher:
         self._waiting_bytes = 0
         self._is_paused = False
         self._end: CallFailed | None = None
-        self._news = news  # set at each response; watchers may share it
+        self._wakeup = news  # set at each response; watchers may share it
 
     async def __aenter__(self) -> Self:
         """Wait until the watcher is registered. Raises CallFailed if the caller has no permission."""
         stream = self._store.services.calls.stream(
-            "/etcdserverpb.Watch/Watch", self._store.metadata, self._take, self._done
+            "/etcdserverpb.Watch/Watch", self._store.metadata, self._on_response, self._done
         )
         self._stream = stream
         stream.send(rpc.WatchRequest(create_request=self._create).SerializeToString())
@@ -66,8 +66,8 @@ class Watcher:
         try:
             async with asyncio.timeout(timeout_s):
                 while (response := self.poll()) is None:
-                    self._news.clear()
-                    await self._news.wait()
+                    self._wakeup.clear()
+                    await self._wakeup.wait()
         except TimeoutError:
             return None
         return response
@@ -85,23 +85,23 @@ class Watcher:
             self._stream.resume()
         return rpc.WatchResponse.FromString(body)
 
-    def ask_progress(self) -> None:
+    def request_progress(self) -> None:
         """Request a progress notification."""
         if self._stream is not None and self._end is None:
             request = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest())
             self._stream.send(request.SerializeToString())
 
-    def _take(self, response: bytes) -> None:
+    def _on_response(self, response: bytes) -> None:
         self._responses.append(response)
         self._waiting_bytes += len(response)
         if self._waiting_bytes > WAITING_BYTES_MAX and not self._is_paused and self._stream is not None:
             self._is_paused = True
             self._stream.pause()
-        self._news.set()
+        self._wakeup.set()
 
     def _done(self, error: EtcdError | None) -> None:
         self._end = CallFailed(error or EtcdError.of(Code.CANCELLED, "the watch ended"))
-        self._news.set()
+        self._wakeup.set()
 
 
 class Merged:
@@ -112,13 +112,13 @@ class Merged:
 
     def __init__(self, watchers: list[Watcher], news: asyncio.Event) -> None:
         self.since = watchers[0].since
-        self._news = news
+        self._wakeup = news
         self._reached = dict.fromkeys(watchers, self.since)  # all changes up to here have arrived
         self._held: dict[Watcher, deque[kv_pb2.Event]] = {watcher: deque() for watcher in watchers}
-        self._asked_at: dict[Watcher, float] = {}  # of progress requests without a response
+        self._requested_at: dict[Watcher, float] = {}  # of progress requests without a response
         self._awaited: set[Watcher] | None = None  # for the caller's progress request
 
-    def ask_progress(self) -> None:
+    def request_progress(self) -> None:
         """Request a progress notification."""
         self._awaited = set(self._held)
 
@@ -126,14 +126,14 @@ class Merged:
         """See `Watcher.next`."""
         ends_at = time.monotonic() + timeout_s
         while True:
-            self._news.clear()
+            self._wakeup.clear()
             if (response := self._poll()) is not None:
                 return response
-            self._ask_lagging()
+            self._poll_lagging()
             if (left_s := ends_at - time.monotonic()) <= 0:
                 return None
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._news.wait(), min(left_s, ASK_AGAIN_S) if self._asked_at else left_s)
+                await asyncio.wait_for(self._wakeup.wait(), min(left_s, RETRY_S) if self._requested_at else left_s)
 
     def _poll(self) -> rpc.WatchResponse | None:
         for watcher, held in self._held.items():
@@ -143,7 +143,7 @@ class Merged:
                 held += response.events
                 reached = held[-1].kv.mod_revision if held else response.header.revision
                 self._reached[watcher] = max(self._reached[watcher], reached)
-                self._asked_at.pop(watcher, None)
+                self._requested_at.pop(watcher, None)
                 if self._awaited:  # a watcher that begins after the present revision does not answer
                     self._awaited = {each for each in self._awaited if self._reached[each] < reached}
         complete = min(self._reached.values())
@@ -157,16 +157,16 @@ class Merged:
         events.sort(key=lambda event: event.kv.mod_revision)
         return rpc.WatchResponse(header=rpc.ResponseHeader(revision=complete), events=events)
 
-    def _ask_lagging(self) -> None:
+    def _poll_lagging(self) -> None:
         oldest = min((held[0].kv.mod_revision for held in self._held.values() if held), default=0)
         now = time.monotonic()
         for watcher, reached in self._reached.items():
             is_needed = reached < oldest or watcher in (self._awaited or ())
             if not is_needed:
-                self._asked_at.pop(watcher, None)
-            elif now - self._asked_at.get(watcher, -ASK_AGAIN_S) >= ASK_AGAIN_S:
-                self._asked_at[watcher] = now
-                watcher.ask_progress()
+                self._requested_at.pop(watcher, None)
+            elif now - self._requested_at.get(watcher, -RETRY_S) >= RETRY_S:
+                self._requested_at[watcher] = now
+                watcher.request_progress()
 
 
 @asynccontextmanager

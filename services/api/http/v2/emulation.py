@@ -162,7 +162,7 @@ class StoreOverV3:
                 raise _error(Ecode.NOT_DIR, each, header)
         key = self._key(path)
         old = seen.get(key)
-        action = _judged(request, path, old, key + b"/" in seen, header)
+        action = _action(request, path, old, key + b"/" in seen, header)
         is_dir = request.is_dir and action in ("create", "set")
         puts = [(self._key(each) + b"/", b"") for each in above if self._key(each) + b"/" not in seen]
         puts += [(key + b"/" * is_dir, b"" if is_dir else request.value), (self._action_key, action.encode())]
@@ -187,7 +187,7 @@ class StoreOverV3:
         gone = [_deletion(old.key)]
         action = "delete"
         if request.prev_index or request.prev_value:
-            action = _judged(
+            action = _action(
                 request._replace(method=Method.PUT, prev_exist=None), path, seen.get(key), key not in seen, header
             )
             action = action.replace("Swap", "Delete")
@@ -248,7 +248,7 @@ class StoreOverV3:
             raise V2Error(Ecode.RAFT_INTERNAL, failed.error.text.encode()) from None
 
 
-def _judged(
+def _action(
     request: v2.Request, path: bytes, old: KeyValue | None, is_directory: bool, header: rpc.ResponseHeader
 ) -> str:
     """The action of a PUT or POST. Raises V2Error if its conditions do not hold."""

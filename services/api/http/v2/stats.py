@@ -14,7 +14,7 @@ MINUTE_S: Final = 60
 STATE: Final = {True: "StateLeader", False: "StateFollower"}
 
 
-class Figures(Protocol):
+class Source(Protocol):
     """What this member knows of itself."""
 
     name: str
@@ -34,16 +34,16 @@ class Figures(Protocol):
 class Stats:
     """The three pages."""
 
-    def __init__(self, figures: Figures, store: Callable[[], Awaitable[bytes]]) -> None:
+    def __init__(self, figures: Source, store: Callable[[], Awaitable[bytes]]) -> None:
         """`store` returns the counters of the store of the v2 API as JSON."""
-        self._figures = figures
+        self._source = figures
         self._store = store
 
     async def self_(self, request: Request) -> Answer:
         """This member: its state, its leader, and how many messages with log entries it sent and received."""
         if request.method != "GET":
             return wrong_method(("GET",))
-        figures = self._figures
+        figures = self._source
         traffic = await figures.traffic()
         leader_id, led_for_s = figures.leader_id(), figures.led_for_s()
         led_for_s = round(led_for_s, 0 if led_for_s >= MINUTE_S else 3)
@@ -68,7 +68,7 @@ class Stats:
         """The latency of each follower. Raises Refused on a member that does not lead."""
         if request.method != "GET":
             return wrong_method(("GET",))
-        figures = self._figures
+        figures = self._source
         if figures.leader_id() != figures.member_id():
             raise Refused(403, "not current leader")
         return _document({"leader": f"{figures.member_id():x}", "followers": (await figures.traffic())["followers"]})

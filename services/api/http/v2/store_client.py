@@ -39,7 +39,7 @@ class V2Store:
             raise v2.V2Error(v2.Ecode.INVALID_FIELD, b"a key has at most %d parts" % (DEPTH_MAX - 1))
         ring = self._ring
         lane = {v2.Method.GET: ring.local, v2.Method.QGET: ring.reads}.get(request.method, ring.writes)
-        return v2.unpack_answer(await self._ask(lane, Op.V2, request._replace(time_ns=system.clock.time_ns()).pack()))
+        return v2.unpack_answer(await self._call(lane, Op.V2, request._replace(time_ns=system.clock.time_ns()).pack()))
 
     async def wait(self, wait: v2.Wait) -> v2.Event:
         """The next event that the client waits for. Without a `start_index`, the index of the store at once.
@@ -50,20 +50,22 @@ class V2Store:
             if self._waits >= WAITS_MAX:
                 raise v2.V2Error(v2.Ecode.RAFT_INTERNAL, errors.TOO_MANY_REQUESTS.text.encode())
             self._waits += 1
-            event = v2.unpack_answer(await self._ask(self._ring.patient, Op.V2_WAIT, wait.pack(), self._note_answer))
+            event = v2.unpack_answer(
+                await self._call(self._ring.slow_reads, Op.V2_WAIT, wait.pack(), self._note_answer)
+            )
             if event.action != v2.NOTHING or not wait.start_index:
                 return event
             wait = wait._replace(since_index=max(wait.since_index, event.etcd_index + 1))
 
     async def stats(self) -> bytes:
         """The store's counters as JSON."""
-        return await self._ask(self._ring.local, Op.V2_STATISTICS, b"")
+        return await self._call(self._ring.local, Op.V2_STATISTICS, b"")
 
     def _note_answer(self) -> None:
         """Process the answer to a wait. The ring keeps its place until then, even if the client has left."""
         self._waits -= 1
 
-    async def _ask(self, lane: Lane, op: Op, body: bytes, when_answered: Callable[[], None] = lambda: None) -> bytes:
+    async def _call(self, lane: Lane, op: Op, body: bytes, when_answered: Callable[[], None] = lambda: None) -> bytes:
         is_sent = False
 
         def start(done: Done) -> Cancel | None:
@@ -80,7 +82,7 @@ class V2Store:
         try:
             self._limits.check_size(body)
             if lane is self._ring.writes:
-                await response_of(lambda done: self._gate.ask(V2_STORE, done, None, lambda: done(None, b"")))
+                await response_of(lambda done: self._gate.require(V2_STORE, done, None, lambda: done(None, b"")))
             return await response_of(start)
         except CallFailed as failed:
             if not is_sent:

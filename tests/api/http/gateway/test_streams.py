@@ -192,14 +192,14 @@ def test_a_request_that_arrives_byte_by_byte_is_parsed_once(monkeypatch: pytest.
         b'{"create_request":{}}',
     ]
     tried = 0
-    take_complete = streams.RequestReader._take_complete
+    take_complete = streams.RequestReader._pop_complete
 
     def counted(reader: streams.RequestReader, more: bool) -> list[bytes]:
         nonlocal tried
         tried += 1
         return take_complete(reader, more)
 
-    monkeypatch.setattr(streams.RequestReader, "_take_complete", counted)
+    monkeypatch.setattr(streams.RequestReader, "_pop_complete", counted)
 
     async def script(exchange: Exchange, call: FakeStream) -> None:
         for octet in b"".join(texts):

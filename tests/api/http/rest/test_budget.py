@@ -82,7 +82,7 @@ def test_a_turn_lasts_until_storage_has_answered_even_if_the_client_leaves(monke
             await answered.wait()
             return explore.Answer()
 
-        services = Services(None, None, 0, SimpleNamespace(ask=ask))
+        services = Services(None, None, 0, SimpleNamespace(query=ask))
         scope = {"headers": []}
         headers = type("Headers", (dict,), {"raw": []})()
         request = SimpleNamespace(

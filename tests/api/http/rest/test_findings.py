@@ -18,7 +18,7 @@ def member(name: str, **facts: object) -> Member:
 
 
 def kinds(status: rpc.StatusResponse, *members: Member, samples: findings.Samples | None = None) -> list[str]:
-    found = findings.judge(status, members or (member("n1"), member("n2"), member("n3")), samples or {}, True)
+    found = findings.diagnose(status, members or (member("n1"), member("n2"), member("n3")), samples or {}, True)
     return [f"{each.level} {each.type}" for each in found]
 
 
@@ -51,7 +51,7 @@ def test_a_status_has_its_sentence(status: dict[str, object], kind: str) -> None
 )
 def test_a_member_in_trouble_is_named(facts: dict[str, object], kind: str) -> None:
     status = rpc.StatusResponse(leader=1)
-    found = findings.judge(status, [member("n1"), member("n3", **facts)], {}, True)
+    found = findings.diagnose(status, [member("n1"), member("n3", **facts)], {}, True)
     assert f"{found[0].level} {found[0].type}" == kind
     assert found[0].text.startswith("n3 is ")
 
@@ -81,7 +81,8 @@ def test_the_reserve_counts_reached_voters_only(voters: str, expected: int | Non
 )
 def test_an_open_v2_is_a_fault_beside_authentication(users_checked: bool, v2_is_open: bool, verdict: str) -> None:
     assert (
-        findings.judge(rpc.StatusResponse(leader=1), [member("n1")], {}, users_checked, v2_is_open)[0].type == verdict
+        findings.diagnose(rpc.StatusResponse(leader=1), [member("n1")], {}, users_checked, v2_is_open)[0].type
+        == verdict
     )
 
 

@@ -163,7 +163,7 @@ async def read_status(store: Reader) -> Status:
         db_bytes_in_use=status.dbSizeInUse,
         quota_bytes=status.dbSizeQuota,
         may_lose=findings.may_lose(members.members),
-        findings=findings.judge(status, members.members, samples, users_checked, bool(is_open and tree)),
+        findings=findings.diagnose(status, members.members, samples, users_checked, bool(is_open and tree)),
         figures=findings.figures(samples),
     )
 

@@ -77,7 +77,7 @@ async def profile(
     """The process continues to serve. If auth is enabled, only root may profile."""
     await store.call("Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)  # only root may list users
     name, _, worker = part.partition("-")
-    folded = await _ask(store.services.run_path, name, int(worker or 0), f"{seconds}\n", seconds + ANSWER_S)
+    folded = await _query_profiler(store.services.run_path, name, int(worker or 0), f"{seconds}\n", seconds + ANSWER_S)
     if folded is None:
         detail = f"{part} does not answer: it is just being started, or older than this api process"
         raise Problem(503, "no-profiler", detail, Code.UNAVAILABLE)
@@ -130,11 +130,11 @@ def _listed(node: dict[str, Any]) -> dict[str, Any]:
 
 
 async def _load(run_path: Path, part: str, worker: int) -> dict[str, Any] | None:
-    answer = await _ask(run_path, part, worker, "load\n", ANSWER_S)
+    answer = await _query_profiler(run_path, part, worker, "load\n", ANSWER_S)
     return json.loads(answer) if answer else None
 
 
-async def _ask(run_path: Path | None, part: str, worker: int, question: str, within_s: float) -> bytes | None:
+async def _query_profiler(run_path: Path | None, part: str, worker: int, command: str, within_s: float) -> bytes | None:
     """The answer of a process's profiler; None if it does not answer."""
     if run_path is None:
         return None
@@ -142,7 +142,7 @@ async def _ask(run_path: Path | None, part: str, worker: int, question: str, wit
         async with asyncio.timeout(within_s):
             reader, writer = await asyncio.open_unix_connection(profiler.socket_path(run_path, part, worker))
             try:
-                writer.write(question.encode())
+                writer.write(command.encode())
                 return await reader.read(-1)
             finally:
                 writer.close()

@@ -150,7 +150,7 @@ class Following:
                 self._store.budget.renew()
                 response = await watcher.next(PROGRESS_S)
                 if response is None:
-                    watcher.ask_progress()
+                    watcher.request_progress()
                     response = await watcher.next(ANSWER_S)
                     if response is None:
                         continue
@@ -167,7 +167,7 @@ class Following:
             while True:
                 response = await watcher.next(max(0.0, ends_at - time.monotonic()))
                 if response is None:
-                    watcher.ask_progress()
+                    watcher.request_progress()
                     response = await watcher.next(ANSWER_S)
                     if response is None:
                         return [], watcher.since
