@@ -15,8 +15,7 @@ from quorate.storage.machine.apply import CHECKPOINT, EXPIRE
 from quorate.storage.machine.corruption import REPORT
 from quorate.wire import v2
 from quorate.wire.identity import UNJUDGED, Caller, TokenGrant
-from quorate.wire.messages import STORAGE_WORKER, Op, Origin, pack_chunk, pack_command
-from quorate.wire.stamps import stamp
+from quorate.wire.messages import STORAGE_WORKER, Op, Origin, pack_chunk, pack_command, stamp
 
 Forms = Callable[[int, bytes], tuple[bytes, ...]]  # the identities of the commands that a caller's request becomes
 

@@ -18,8 +18,7 @@ from quorate.consensus.log.wal import SEGMENT_BYTES, NoSpace
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.member import Host, LocalMember
-from quorate.consensus.members.known_members import known_membership
-from quorate.consensus.members.membership import Membership
+from quorate.consensus.members.membership import Membership, known_membership
 from quorate.consensus.peers.connections import Contexts, listen
 from quorate.consensus.peers.handshake import REMOVED_TEXT
 from quorate.consensus.peers.port import ClientCalls, Handlers, PeerPort

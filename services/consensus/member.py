@@ -7,16 +7,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
+from quorate.consensus.cluster.attributes import Gate, Publisher
 from quorate.consensus.cluster.calls import Calls, Reports
-from quorate.consensus.cluster.fitness import Facts, Fitness
-from quorate.consensus.cluster.gate import Gate
-from quorate.consensus.cluster.handover import Resignation
+from quorate.consensus.cluster.handover import Facts, Fitness, Resignation
 from quorate.consensus.cluster.inquiries import Inquiries
-from quorate.consensus.cluster.publisher import Publisher
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Network, Times
 from quorate.consensus.loop.storage_stream import Disk
-from quorate.consensus.members.known_members import KnownMembers
+from quorate.consensus.members.membership import KnownMembers
 from quorate.consensus.members.rules import Rules
 from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage
 from quorate.consensus.raft.core import RaftCore

@@ -16,7 +16,7 @@ from quorate.node.problem_log import Lasting
 from quorate.node.process import board, lifecycle, memory
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from quorate.storage.db import snapshot, sqlite_version
+from quorate.storage.db import schema, snapshot
 from quorate.storage.db.database import DiskFull, room_for
 from quorate.storage.db.schema import DamagedDatabase, WrongFormat, means_damage
 from quorate.storage.machine.state import State
@@ -35,7 +35,7 @@ def main(config: Config) -> None:
     A damaged database is moved to the quarantine and replaced by an empty one. Its content is restored from the log or
     from another member.
     """
-    if warning := sqlite_version.reset_bug_warning():
+    if warning := schema.reset_bug_warning():
         logs.named("storage").warn(warning)
     sys.setswitchinterval(SWITCH_INTERVAL_SECONDS)
     image: Path | None = None

@@ -11,14 +11,14 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.alarms import Space
 from quorate.storage.machine.headers import OutOfSpace, answered, failed
 from quorate.storage.read_requests import Answer, Compacting, Defragment
 from quorate.storage.reads.flows import PART_BYTES, Flow
 from quorate.storage.reads.readers import Readers
 from quorate.storage.reads.scans import Body
-from quorate.storage.v2.waits import Waits
+from quorate.storage.v2.events import Waits
 from quorate.wire import errors
 from quorate.wire.messages import (
     CONSENSUS_WORKER,

@@ -7,7 +7,7 @@ from typing import Final
 from quorate.storage.answers import Answers
 from quorate.storage.commits import Commits
 from quorate.storage.db.database import DiskFull
-from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
 from quorate.storage.reads.readers import Readers

@@ -18,7 +18,7 @@ from quorate.node.logs import Log
 from quorate.node.problem_log import Lasting
 from quorate.storage.db.database import PENDING_BYTES_MAX, DiskFull
 from quorate.storage.machine.state import State
-from quorate.storage.publisher import Publisher
+from quorate.storage.reports import Publisher
 
 COMMIT_ROWS: Final = 500  # number of rows that justifies a transaction: one to two milliseconds of writing
 COMMIT_SECONDS_MAX: Final = 0.05  # upper limit for the delay, so that little is replayed after a crash

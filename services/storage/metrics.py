@@ -10,7 +10,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from quorate.proto import rpc_pb2
-from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction

@@ -34,10 +34,10 @@ from quorate.wire.messages import (
     Origin,
     pack_chunk,
     pack_command,
+    stamp,
     term_mark,
 )
 from quorate.wire.sockets import Channel
-from quorate.wire.stamps import stamp
 from quorate.wire.v2 import Method, Request
 
 LEASE_CHECK_SECONDS: Final = 0.5

@@ -23,15 +23,16 @@ from quorate.storage.machine.alarms import alarm_response
 from quorate.storage.machine.headers import MALFORMED, UNKNOWN, OutOfSpace, answered, failed
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc import ranges
-from quorate.storage.mvcc.key_lists import KeyList
+from quorate.storage.mvcc.ranges import KeyList
 from quorate.storage.reads.readers import range_buckets
 from quorate.storage.reads.scans import ChunkScan, Deferred, KeyScan, Scan, Task
 from quorate.wire import errors, system
 from quorate.wire.backups import unpack_order
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE, Caller
-from quorate.wire.messages import TOMBSTONE, Chunk, Op, commands_of
+from quorate.wire.messages import DIRECT, TOMBSTONE, Chunk, Op, commands_of
 from quorate.wire.requests import plain_range_key
+from quorate.wire.sockets import Channel
 from quorate.wire.v2 import Event, V2Error, Wait
 from quorate.wire.v2 import Request as V2Request
 
@@ -351,3 +352,32 @@ class ReadRequests:
             return header + response.SerializeToString()
 
         return Deferred(Task(max(0, compact_revision), work))
+
+
+class DirectReads:
+    """Whether this member may answer linearizable reads without asking consensus. `consensus/loop/reads.py` has the
+    reasons.
+    """
+
+    def __init__(self, consensus: Channel) -> None:
+        self._consensus = consensus
+        self._given_by = 0  # the run of consensus that gave it
+        self._index = 0  # log index that must be applied first; 0 without a permission
+
+    def receive(self, body: bytes) -> bool:
+        """Store a permission or its withdrawal. True for a withdrawal, which has to be acknowledged."""
+        self._given_by, _number, self._index = DIRECT.unpack(body)
+        return not self._index
+
+    def end(self) -> None:
+        """Drop the permission: the stream of entries starts anew, or this member is no longer leader."""
+        self._index = 0
+
+    @property
+    def is_given(self) -> bool:
+        """There is a permission. It may still require entries to be applied."""
+        return self._index > 0 and self._given_by == self._consensus.peer_incarnation
+
+    def are_allowed(self, applied_index: int) -> bool:
+        """Whether a read that is answered now sees every acknowledged write."""
+        return self.is_given and self._index <= applied_index

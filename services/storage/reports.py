@@ -1,4 +1,4 @@
-"""Reports about storage to its neighbours: its position to consensus; auth, space and direct reads to api."""
+"""Reports about storage to its neighbours: its position to consensus, auth and space to api, changes to watch."""
 
 from __future__ import annotations
 
@@ -6,12 +6,15 @@ from math import inf
 from typing import Final
 
 from quorate.storage.machine.state import State
+from quorate.storage.mvcc.events import pack_events
 from quorate.wire.identity import AuthState
-from quorate.wire.messages import APPLIED_AGAIN_S, SPACE, YES, Kind, Part
+from quorate.wire.messages import APPLIED_AGAIN_S, EVENTS, SPACE, YES, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint
+from quorate.wire.watching import WATCH_NEEDS
 
 TELL_ENTRIES: Final = 64  # a report is due after so many entries
 TELL_SECONDS: Final = 0.02  # or after this time, which is far below an election timeout
+IDLE_PUBLISH_SECONDS: Final = 0.05  # interval of revision updates while no watcher waits; changes are not sent then
 
 
 class PositionReports:
@@ -80,3 +83,60 @@ class WorkerReports:
 
     def _auth_state(self) -> bytes:
         return AuthState(self._state.auth.enabled, self._state.auth.revision).pack()
+
+
+class Publisher:
+    """Sends changes to watch: each change once, in the turn that made it and before its rows are written."""
+
+    def __init__(self, state: State, watch: Channel) -> None:
+        self._store = state.store
+        self._database = state.database
+        self._watch = watch
+        self._published = state.store.revision
+        self._published_rows = 0  # number of pending rows that were published
+        self._needs_previous = False
+        self._is_idle = False
+        self._idle_told_at = 0.0
+
+    def meet(self) -> None:
+        """A new watch process has connected. The hello told it the current revision."""
+        self._needs_previous = False
+        self._is_idle = False
+        self._published = self._store.revision
+
+    def publish(self, now: float) -> None:
+        """Publish the changes of this turn. If the channel is full, watch notices the gap and reads it from history."""
+        rows = self._database.pending
+        if self._published_rows == len(rows):
+            return
+        store, watch = self._store, self._watch
+        if self._is_idle:
+            if now - self._idle_told_at >= IDLE_PUBLISH_SECONDS:
+                self._tell_revision(now)
+        elif watch.opened and not watch.full:
+            fresh = rows[self._published_rows :]
+            watch.send(Kind.EVENTS, *pack_events(store, fresh, self._published, store.revision, self._needs_previous))
+        self._published = store.revision
+        self._published_rows = len(rows)
+
+    def committed(self) -> None:
+        """The pending rows were written. All of them had been published."""
+        self._published_rows = 0
+
+    def set_idle(self, body: bytes, now: float) -> None:
+        """WATCH_IDLE: whether any watcher waits for changes. The answer follows all earlier changes."""
+        self.publish(now)
+        self._is_idle = body == YES
+        self._tell_revision(now)
+        self._watch.send(Kind.WATCH_IDLE, body)
+
+    def set_needs(self, body: bytes, now: float) -> None:
+        """WATCH_NEEDS: what later changes have to carry. The answer marks the point in the stream."""
+        self.publish(now)
+        self._needs_previous = bool(WATCH_NEEDS.unpack(body)[0])
+        self._watch.send(Kind.WATCH_NEEDS, WATCH_NEEDS.pack(self._needs_previous, self._store.revision))
+
+    def _tell_revision(self, now: float) -> None:
+        """Send the revision without the changes. Watchers that need them read them from history."""
+        self._idle_told_at = now
+        self._watch.send(Kind.EVENTS, EVENTS.pack(self._store.revision, self._store.revision, 0))

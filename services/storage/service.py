@@ -28,18 +28,16 @@ from quorate.storage.db import schema
 from quorate.storage.db.database import DiskFull
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.storage.db.scrub import Scrub
-from quorate.storage.db.vacuum import Vacuum
-from quorate.storage.image_orders import ImageOrders
+from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
-from quorate.storage.mvcc.history import History
+from quorate.storage.mvcc.events import History
 from quorate.storage.proposer import OwnRequests, Proposer
-from quorate.storage.publisher import Publisher
-from quorate.storage.read_requests import ReadRequests
-from quorate.storage.reads.direct_reads import DirectReads
+from quorate.storage.read_requests import DirectReads, ReadRequests
 from quorate.storage.reads.readers import Readers
-from quorate.storage.reports import PositionReports, WorkerReports
+from quorate.storage.reports import PositionReports, Publisher, WorkerReports
+from quorate.storage.snapshots import ImageOrders
 from quorate.wire import levels, system
 from quorate.wire.messages import (
     APPLIED,

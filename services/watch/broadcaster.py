@@ -18,8 +18,7 @@ from heapq import heapify, heappop, heappush
 from typing import Final
 
 from quorate.watch.catch_up import SLICE_BYTES_MAX, SLICE_REVISIONS_MAX, Batch, CatchUp, Cohort
-from quorate.watch.events import encoded
-from quorate.watch.groups import PREVIOUS, Fan, Group, State, Worker
+from quorate.watch.groups import PREVIOUS, Fan, Group, State, Worker, encoded
 from quorate.watch.ranges import Ranges
 from quorate.wire.messages import EVENTS, MAIN_SHIFT, main_revision
 from quorate.wire.ranges import OPEN_END

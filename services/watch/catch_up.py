@@ -16,8 +16,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
-from quorate.watch.events import encoded
-from quorate.watch.groups import PREVIOUS, Encoded, Fan, Group, State, Stream, Worker
+from quorate.watch.groups import PREVIOUS, Encoded, Fan, Group, State, Stream, Worker, encoded
 from quorate.watch.ranges import Ranges
 from quorate.wire.messages import main_revision
 from quorate.wire.ranges import OPEN_END

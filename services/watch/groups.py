@@ -11,6 +11,7 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
+from quorate.wire.varints import varint
 from quorate.wire.watching import DELIVER_EVENTS, HANDLE_BYTES, Form, Told
 
 RESPONSE_BYTES_MAX: Final = 512 * 1024  # events that wait are sent together up to this number of revisions
@@ -23,6 +24,13 @@ NODELETE: Final = int(Form.NODELETE)
 
 Encoded = tuple[int, bytes]
 """A change for clients: its main revision and its `events` field of a WatchResponse."""
+_EVENTS = b"\x5a"  # WatchResponse.events = 11
+_DELETE = b"\x08\x01"  # Event.type = 1: DELETE
+_KV = b"\x12"  # Event.kv = 2
+_PREV_KV = b"\x1a"  # Event.prev_kv = 3
+
+_KV_OF = [_KV + varint(size) for size in range(1024)]
+_EVENTS_OF = [_EVENTS + varint(size) for size in range(1024)]
 
 
 class State(IntEnum):
@@ -204,3 +212,15 @@ def _responses(events: list[Encoded]) -> list[list[Encoded]]:
         size += len(encoded)
     responses.append(response)
     return responses
+
+
+def encoded(is_tombstone: int, key_value: bytes, previous: bytes) -> bytes:
+    """An event as one `events` field. `previous` is empty if there is no previous value or nobody asked for it."""
+    size = len(key_value)
+    event = (_KV_OF[size] if size < 1024 else _KV + varint(size)) + key_value
+    if is_tombstone:
+        event = _DELETE + event
+    if previous:
+        event += _PREV_KV + varint(len(previous)) + previous
+    size = len(event)
+    return (_EVENTS_OF[size] if size < 1024 else _EVENTS + varint(size)) + event

@@ -154,12 +154,12 @@ class Op(IntEnum):
     OUT_OF_SPACE = 23  # u64, or empty: api workers refuse larger changes; NO_SPACE while the alarm is on
     PERMISSION = 49  # one byte, wire.identity.Need: whether the caller may use a call of another part
     CREDENTIALS = 50  # user name as UTF-8; answered with wire.identity.Credentials
-    RANGE_CHUNK = 52  # a RangeRequest in key order with a limit; answered with wire.range_chunks.RangeChunk
+    RANGE_CHUNK = 52  # a RangeRequest in key order with a limit; answered with wire.ranges.RangeChunk
     TOKEN = 51  # token as UTF-8; answered with wire.identity.Caller, or empty while auth is off
     V2 = 53  # wire.v2.Request; answered with a v2.Event or a v2.V2Error
     V2_WAIT = 54  # wire.v2.Wait; answered as V2
     V2_STATISTICS = 55  # answered with the JSON of /v2/stats/store
-    STAMP = 56  # in front of the other commands of a chunk, without an answer: their time (wire.stamps)
+    STAMP = 56  # in front of the other commands of a chunk, without an answer: their time (`stamp`)
     EXPLORE = 60  # explore.Question, answered with explore.Answer; accepted only from the api of the same node
 
 
@@ -247,6 +247,28 @@ def commands_of(packed: bytes) -> Iterator[tuple[int, bytes, bytes]]:
             raise BadBatch("a chunk is not the sum of its commands")
         yield op, packed[position:body] if identity_length else b"", packed[body:after]
         position = after
+
+
+_STAMP: Final = Struct("<I")
+_STAMP_MAX: Final = (1 << 32) - 1  # in the year 2106
+_STAMP_HEAD: Final = COMMAND.pack(Op.STAMP, 0, 0, _STAMP.size)
+_STAMP_BYTES: Final = len(_STAMP_HEAD) + _STAMP.size
+
+
+def stamp(unix_s: float) -> bytes:
+    """Pack the time of a chunk, in whole seconds since 1970. In front of the first command, it counts as one with it.
+
+    The process that proposes the chunk writes it, by the clock of its machine. The user is in the identity of each
+    command (`wire.identity`). Stamps need the level WHO_AND_WHEN (`wire.levels`).
+    """
+    return _STAMP_HEAD + _STAMP.pack(max(0, min(int(unix_s), _STAMP_MAX)))
+
+
+def split_stamp(commands: bytes) -> tuple[int, bytes]:
+    """The time of a chunk, 0 if it has none, and its other commands."""
+    if not commands.startswith(_STAMP_HEAD) or len(commands) < _STAMP_BYTES:
+        return 0, commands
+    return int(_STAMP.unpack_from(commands, len(_STAMP_HEAD))[0]), commands[_STAMP_BYTES:]
 
 
 # --- answers ---------------------------------------------------------------------------------------------------------

@@ -8,12 +8,12 @@ import pytest
 
 from quorate.proto import rpc_pb2
 from quorate.storage.answers import LATE_BACKLOG_BYTES, Answers
-from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.reads import flows
 from quorate.storage.reads.flows import PART_BYTES, Flow
 from quorate.storage.reads.readers import Readers
 from quorate.storage.reads.scans import Deferred, Task
-from quorate.storage.v2.waits import Waits
+from quorate.storage.v2.events import Waits
 from quorate.wire import errors
 from quorate.wire.messages import (
     FIRST_PART,

@@ -11,7 +11,7 @@ import pytest
 
 from quorate.proto import rpc_pb2
 from quorate.storage.db import snapshot
-from quorate.storage.mvcc.history import History
+from quorate.storage.mvcc.events import History
 from quorate.wire.messages import IMAGE, Kind, Op, pack_command, unpack_results
 from quorate.wire.watching import HISTORY_READ
 from tests.storage.test_service import Ring, get, put, ring

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.storage import image_orders
+from quorate.storage import snapshots
 from quorate.storage.db import snapshot
 from quorate.storage.db.database import Database
 from quorate.wire.messages import IMAGE, Kind
@@ -38,7 +38,7 @@ def test_an_image_without_disk_space_is_taken_later(ring: Ring, monkeypatch: pyt
         return take(database)
 
     monkeypatch.setattr(snapshot, "take", full_at_first)
-    monkeypatch.setattr(image_orders, "RETRY_SECONDS", 0.05)
+    monkeypatch.setattr(snapshots, "RETRY_SECONDS", 0.05)
     ring.entry(put(b"a", b"1"))
     ring.consensus.channel.send(Kind.IMAGE_TAKE)
     ring.until(lambda: ring.consensus.of(Kind.IMAGE_TAKEN))

@@ -15,9 +15,9 @@ from struct import unpack_from
 from quorate.api.calls.watches import Watches
 from quorate.api.v3rpc.watch_stream import Answered, Stream
 from quorate.proto import kv_pb2, rpc_pb2
-from quorate.watch.asking import perform
 from quorate.watch.broadcaster import Hub
 from quorate.watch.groups import Worker
+from quorate.watch.service import perform
 from quorate.wire.messages import EVENTS, pack_event, record_id
 from quorate.wire.watching import (
     WATCH_NEEDS,

@@ -30,9 +30,9 @@ from quorate.wire.messages import (
     pack_command,
     pack_result,
     pack_results,
+    stamp,
     unpack_results,
 )
-from quorate.wire.stamps import stamp
 
 ENTRIES, RAW, ANSWERS = range(3)
 ORIGIN: Final = Origin(5, 7, 0)

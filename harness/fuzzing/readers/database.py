@@ -17,7 +17,7 @@ import click
 
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets
-from quorate.consensus.start import restored_log as new_log
+from quorate.consensus.start import new_cluster as new_log
 from quorate.ctl.files import backup
 from quorate.ctl.files.bbolt import BboltError
 from quorate.ctl.files.restore import RestoreOptions, restore

@@ -21,19 +21,19 @@ from harness.fakes.neighbours import NoNetwork
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers import raft as of_raft
+from quorate.consensus.cluster.attributes import Gate, Publisher
 from quorate.consensus.cluster.calls import Calls, Reports
-from quorate.consensus.cluster.gate import Gate
-from quorate.consensus.cluster.publisher import Publisher
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Times
 from quorate.consensus.loop.storage_stream import Disk
-from quorate.consensus.members.known_members import KnownMembers, known_membership
 from quorate.consensus.members.membership import (
+    KnownMembers,
     Member,
     Membership,
     Meta,
+    known_membership,
     membership_from_json,
     membership_json,
     pack_attributes,

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from quorate.api.calls import ring, watches
-from quorate.consensus.loop import direct_reads
-from quorate.storage import publisher
+from quorate.consensus.loop import reads
+from quorate.storage import read_requests as permission
+from quorate.storage import reports
 from quorate.storage.mvcc import kvstore
 from quorate.storage.mvcc.events import pack_events
-from quorate.storage.reads import direct_reads as permission
 from quorate.watch import broadcaster, groups
 from quorate.wire import messages
 from quorate.wire.messages import EVENTS, Kind, Part
@@ -106,7 +106,7 @@ def the_last_change_is_not_published(patch: Patch) -> None:
     def packed(store: Any, rows: Any, *arguments: Any) -> Any:
         return pack(store, rows[:-1] if len(rows) > 1 else rows, *arguments)
 
-    patch.setattr(publisher, "pack_events", packed)
+    patch.setattr(reports, "pack_events", packed)
 
 
 # The api process
@@ -147,13 +147,13 @@ def direct_reads_continue_with_more_voters(patch: Patch) -> None:
     """A single-member cluster lets storage answer linearizable reads directly. The permission survives the second
     voter.
     """
-    patch.setattr(direct_reads.DirectReads, "have_ended", lambda _self: True)
+    patch.setattr(reads.DirectReads, "have_ended", lambda _self: True)
     patch.setattr(permission.DirectReads, "end", lambda _self: None)
 
 
 def direct_reads_start_before_the_replay_ends(patch: Patch) -> None:
-    tell = direct_reads.DirectReads._tell
-    patch.setattr(direct_reads.DirectReads, "_tell", lambda self, index: tell(self, min(index, 1)))
+    tell = reads.DirectReads._tell
+    patch.setattr(reads.DirectReads, "_tell", lambda self, index: tell(self, min(index, 1)))
 
 
 def answers_for_a_predecessor_are_accepted(patch: Patch) -> None:

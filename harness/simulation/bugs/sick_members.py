@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus.cluster import fitness
-from quorate.consensus.cluster.fitness import Facts, Fitness
+from quorate.consensus.cluster import handover
+from quorate.consensus.cluster.handover import Facts, Fitness
 from quorate.consensus.log import loss_mark, wal_format
-from quorate.consensus.loop import histories
+from quorate.consensus.loop import storage_stream
 from quorate.consensus.peers import handshake
 from quorate.consensus.raft import replication
 from quorate.consensus.raft.core import RaftCore
@@ -59,7 +59,7 @@ def an_unwritten_sector_counts_as_rot(patch: Patch) -> None:
 
 def a_database_is_continued_by_its_index_alone(patch: Patch) -> None:
     """The log may have lost the entries that the database applied, or have others in their place."""
-    patch.setattr(histories, "judge", lambda *_: histories.Verdict.SAME)
+    patch.setattr(storage_stream, "judge", lambda *_: storage_stream.Verdict.SAME)
 
 
 def an_emptied_founder_votes(patch: Patch) -> None:
@@ -79,7 +79,7 @@ def a_leader_ignores_what_its_database_applied(patch: Patch) -> None:
 
 def a_slow_request_moves_the_leadership(patch: Patch) -> None:
     """A busy storage counts as one that stands still, although every member has the same work."""
-    patch.setattr(fitness, "BUSY_SHARE", inf)
+    patch.setattr(handover, "BUSY_SHARE", inf)
 
 
 def an_idle_leader_ignores_its_hung_storage(patch: Patch) -> None:

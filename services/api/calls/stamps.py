@@ -13,7 +13,7 @@ from quorate.node import logs
 from quorate.wire import system
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.levels import WHO_AND_WHEN
-from quorate.wire.stamps import stamp
+from quorate.wire.messages import stamp
 
 log = logs.named("cluster")
 

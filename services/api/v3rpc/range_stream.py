@@ -16,7 +16,7 @@ from quorate.proto.rpc_pb2 import RangeRequest, RangeResponse
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op
-from quorate.wire.range_chunks import RangeChunk
+from quorate.wire.ranges import RangeChunk
 from quorate.wire.requests import check_range
 from quorate.wire.varints import varint
 

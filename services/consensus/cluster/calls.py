@@ -15,9 +15,8 @@ from typing import Final, NamedTuple
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.wrappers_pb2 import StringValue
 
-from quorate.consensus.cluster.gate import Gate
-from quorate.consensus.loop.direct_reads import DirectReads
-from quorate.consensus.loop.reads import Reads
+from quorate.consensus.cluster.attributes import Gate
+from quorate.consensus.loop.reads import DirectReads, Reads
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members import membership as format_of
 from quorate.consensus.members.membership import Member, Membership, member_id

@@ -1,20 +1,151 @@
-"""Transfers the leadership to another voter when this member stops or is not fit to lead (`fitness.py`)."""
+"""Transfers the leadership when this member stops or is not fit to lead. `Fitness` is pure: it gets facts once a tick.
+
+A problem of the leader affects the whole cluster. Raft replaces a leader that is silent. A leader that sends heartbeats
+but cannot store or apply entries remains: writes wait or are refused, and no lease expires. Such a leader has to detect
+this itself and hand over.
+
+A storage that works on one long request is as silent as one that hangs. Its processor time tells the two apart. The
+long request is no fault of this member, because every member has to apply it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum
+from math import ceil
 from typing import Final
 
-from quorate.consensus.cluster.fitness import Complaint, Facts, Fitness
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.loop.storage_stream import StorageStream
 from quorate.consensus.peers.frames import Condition, ConditionMessage, ConditionQuery
 from quorate.consensus.raft.messages import NOBODY
 from quorate.node import logs
+from quorate.wire.messages import APPLIED_AGAIN_S
 
+LAG_ENTRIES: Final = 2_500  # half the lag at which a leader refuses proposals (RaftConfig.apply_lag_entries_max)
+SLOW_SYNC_SHARE: Final = 0.5  # of an election timeout: log writes with a longer average are too slow
+SLOW_WINDOWS: Final = 3
+PAUSED_SHARE: Final = 0.5  # share of time: longer pauses of the process delay every write
+BUSY_SHARE: Final = 0.02  # of a tick in processor time: ten times what an idle storage uses
+BUSY_S_MAX: Final = 30.0  # beyond this, one request counts as an endless loop
+SILENCE_S: Final = 2 * APPLIED_AGAIN_S  # between two reports of an idle storage, at most
 log = logs.named("raft")
 
 PAUSE_S_MAX: Final = 60.0  # between two attempts, if the other members are no better
+
+
+class Complaint(Enum):
+    """A reason to hand over, in the words of the log and the status."""
+
+    NO_ROOM = "the log's disk is full or fails"
+    STILL = "storage stands still"
+    ENDLESS = "storage does not finish a request"
+    LAGS = "storage lags"
+    SLOW_DISK = "the log's disk is slow"
+    STARVED = "this process gets too little processor time"
+
+    @property
+    def is_total(self) -> bool:
+        """Whether a leader with this problem does none of its work, so that no other member can do worse."""
+        return self in (Complaint.NO_ROOM, Complaint.STILL)
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """The measurements of one tick."""
+
+    has_room: bool  # the log accepts further entries
+    commit_index: int
+    wanted_index: int  # the newest committed entry for which a client waits
+    applied_index: int  # as storage reported last
+    is_overloaded: bool  # writes are refused because of storage's backlog
+    now: float  # monotonic seconds
+    paused_s: float  # total time in which this process did not run
+    syncs: int  # writes to the log so far
+    sync_s: float  # total duration of these writes
+    needs_storage: bool = False  # storage has to report even while no client waits
+    reports: int = 0  # of storage's position so far
+    storage_cpu_s: float = 0.0  # processor time of storage so far
+
+
+class Fitness:
+    """Tracks how long each problem has lasted, so that a short pause of storage does not count.
+
+    Counts ticks, not seconds, because after a pause of this process the state of storage is still unknown.
+    """
+
+    def __init__(self, election_ticks: int, election_s: float) -> None:
+        self.complaint: Complaint | None = None
+        self.is_well = False  # no problem has even begun: this member may replace a leader that is not fit
+        self._patience_ticks = election_ticks
+        self._election_s = election_s
+        self._tick_s = election_s / election_ticks
+        self._silence_ticks = ceil(SILENCE_S / self._tick_s)
+        self._slow_sync_s = election_s * SLOW_SYNC_SHARE
+        self._last: Facts | None = None
+        self._stalled_ticks = 0  # storage neither applied an entry nor reported that it has nothing to do
+        self._stalled_reports = 0  # in that time; a storage that can report is not busy with one request
+        self._silent_ticks = 0  # of the stalled ones: the last in a row in which storage was not busy
+        self._still_ticks = 0  # of the silent ones: the last in a row in which a client waited
+        self._behind_ticks = 0  # storage applies entries, but too slowly
+        self._window: Facts | None = None  # at the start of the time over which disk and processor are measured
+        self._slow_windows = 0  # consecutive ones
+        self._slowness: Complaint | None = None
+
+    def tick(self, facts: Facts) -> None:
+        """Update all problems."""
+        self._judge_storage(self._last or facts, facts)
+        self._last = facts
+        self._judge_window(facts)
+        self.complaint = self._found(facts)
+        has_symptoms = self._behind_ticks or self._slow_windows or self._stalled_ticks > self._silence_ticks
+        self.is_well = self.complaint is None and facts.needs_storage and not has_symptoms
+
+    def _judge_storage(self, last: Facts, facts: Facts) -> None:
+        waits = facts.wanted_index > facts.applied_index
+        has_reported = facts.reports != last.reports
+        is_busy = False
+        if facts.applied_index != last.applied_index or (not waits and (has_reported or not facts.needs_storage)):
+            self._stalled_ticks = self._stalled_reports = self._silent_ticks = self._still_ticks = 0
+        else:
+            self._stalled_ticks += 1
+            self._stalled_reports += has_reported
+            has_worked = facts.storage_cpu_s - last.storage_cpu_s > BUSY_SHARE * self._tick_s
+            is_busy = has_worked and self._stalled_reports < 2  # one report may be older than the request
+            self._silent_ticks = 0 if is_busy else self._silent_ticks + 1
+            self._still_ticks = self._still_ticks + 1 if waits and not is_busy else 0
+        lags = facts.is_overloaded or facts.commit_index - facts.applied_index > LAG_ENTRIES
+        self._behind_ticks = self._behind_ticks + 1 if lags and not is_busy else 0
+
+    def _judge_window(self, facts: Facts) -> None:
+        """Judge disk and processor by their averages over an election timeout. Several bad windows in a row are
+        required, because on a busy machine the other members are no better for a moment.
+        """
+        began = self._window = self._window or facts
+        if facts.now - began.now < self._election_s:
+            return
+        syncs, sync_s = facts.syncs - began.syncs, facts.sync_s - began.sync_s
+        paused_s = facts.paused_s - began.paused_s
+        is_paused = paused_s > (facts.now - began.now) * PAUSED_SHARE
+        is_slow_disk = (syncs and sync_s / syncs > self._slow_sync_s) or (is_paused and sync_s > paused_s / 2)
+        self._slow_windows = self._slow_windows + 1 if is_slow_disk or is_paused else 0
+        self._slowness = None
+        if self._slow_windows >= SLOW_WINDOWS:
+            self._slowness = Complaint.SLOW_DISK if is_slow_disk else Complaint.STARVED
+        self._window = facts
+
+    def _found(self, facts: Facts) -> Complaint | None:
+        patience = self._patience_ticks
+        if not facts.has_room:
+            return Complaint.NO_ROOM
+        if self._still_ticks >= patience or self._silent_ticks >= patience + self._silence_ticks:
+            return Complaint.STILL
+        if self._stalled_ticks * self._tick_s >= BUSY_S_MAX + self._election_s:
+            return Complaint.ENDLESS
+        if self._behind_ticks >= patience:
+            return Complaint.LAGS
+        return self._slowness
 
 
 def successor(replica: Replica, tried: frozenset[int] = frozenset(), among: Sequence[int] | None = None) -> int:

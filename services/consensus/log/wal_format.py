@@ -17,6 +17,15 @@ A segment header describes the log at the start of the segment (last index, its 
 batch). Entries of earlier segments beyond that index are void, so replacing entries across segments rewrites no file.
 
 Rejected: a rolling checksum over everything, as in etcd, because single records could not be verified when read back.
+
+An invalid last batch is either incomplete because of a crash, or was damaged after it was written. An interrupted write
+leaves sectors with their old content: zeros, or the remains of a recycled file. Decay flips single bits. If flipping
+one bit makes the whole batch valid, up to its end mark, the batch was damaged. There is one exception: a sector of
+zeros that should contain only this one bit was never written.
+
+Damage to more than one bit of the last batch cannot be distinguished from an interrupted write, and is treated as one.
+An idle or closed log ends with an empty batch (`Wal.settle`), so this affects only the last moment before a crash. The
+bit is never repaired: over a long payload other damage would sometimes look like a single bit.
 """
 
 from __future__ import annotations
@@ -32,7 +41,6 @@ from typing import Final, NamedTuple
 
 import google_crc32c
 
-from quorate.consensus.log.bit_flips import flipped_bit, is_one_bit
 from quorate.consensus.raft.messages import Entry, HardState
 
 HEADER_BYTES: Final = 4096
@@ -58,6 +66,8 @@ STATE_BYTES: Final = RECORD_BYTES + (_STATE.size + ALIGNMENT - 1) // ALIGNMENT *
 
 Readable = bytes | mmap.mmap
 PIECE_BYTES: Final = 1024 * 1024  # searched at a time
+CASTAGNOLI: Final = 0x82F63B78
+SEARCHED_BYTES_MAX: Final = 4 << 20  # takes about one second
 
 
 class DamagedLog(Exception):
@@ -363,3 +373,24 @@ def _is_whole(data: bytes, nonce: int, batch: int) -> bool:
             return True
         offset += record.size
     return False
+
+
+def flipped_bit(content: bytes, crc: int) -> int | None:
+    """The single bit whose flip makes `content` match `crc`; None if there is none.
+
+    Bits are numbered from the first byte on, the lowest bit of a byte first.
+    """
+    wanted = google_crc32c.value(content) ^ crc
+    if wanted == 0 or len(content) > SEARCHED_BYTES_MAX:
+        return None
+    difference = CASTAGNOLI  # of the last bit; the loop goes to the front bit by bit
+    for bit in reversed(range(8 * len(content))):
+        if difference == wanted:
+            return bit
+        difference = difference >> 1 ^ CASTAGNOLI if difference & 1 else difference >> 1
+    return None
+
+
+def is_one_bit(number: int) -> bool:
+    """True if exactly one bit is set."""
+    return number != 0 and number & number - 1 == 0

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final, Generic, Protocol, TypeVar
 
-from quorate.consensus.raft.messages import Message
+from quorate.consensus.loop.replica import Network
+from quorate.consensus.raft.messages import Append, Commit, Heartbeat, Message, ReadResp
+from quorate.consensus.raft.progress import Progress
 
 HOLD_SECONDS: Final = 0.002
 
@@ -51,3 +53,78 @@ class Held(Generic[M]):
         for message in due.values():
             self._send(message)
         self._flush()
+
+
+class CommitNews:
+    """Delays Commit messages to followers, unless a client of the follower waits for the commit.
+
+    A separate Commit to each follower costs a message, two wake-ups and an apply per write, just while the leader
+    answers its own client. With one client at a time this takes a third of a small machine. The next Append carries the
+    commit index anyway. Commits are therefore held for a moment. They are sent at once to a member that forwarded a
+    write or requested a read index. Raft does not depend on these messages: they may be lost.
+    """
+
+    def __init__(self, network: Network, later: Later) -> None:
+        self._send = network.send
+        self._held: Held[Commit] = Held(later, self._tell, network.flush)
+        self._told: dict[int, int] = {}  # by member: the last commit index sent
+        self._awaited: dict[int, int] = {}  # by member: the highest index for which it waits
+
+    def expect(self, member_id: int, index: int) -> None:
+        """A client of this member waits until the entry at `index` is committed."""
+        self._awaited[member_id] = index
+
+    def send(self, message: Message) -> None:
+        """Send a message, or hold it if it is a Commit that nobody waits for."""
+        to_id = message.to_id
+        if type(message) is Commit:
+            if self._awaited.get(to_id, 0) <= self._told.get(to_id, 0):
+                self._held.add(message)
+            else:
+                self._held.drop(to_id)
+                self._tell(message)
+        elif type(message) is Append:
+            held = self._held.messages.get(to_id)
+            if held is not None and message.commit >= held.commit:
+                self._held.drop(to_id)
+            self._tell(message)
+        else:
+            if type(message) is ReadResp and (held := self._held.drop(to_id)) is not None:
+                self._tell(held)
+            self._send(message)
+
+    def _tell(self, message: Append | Commit) -> None:
+        self._told[message.to_id] = message.commit
+        self._send(message)
+
+
+class ReadQuorum:
+    """Asks only a quorum to confirm a round of reads: the followers that answered first the last time.
+
+    Raft sends the round's heartbeat to every voter, but needs only the answers of a majority. The heartbeats for the
+    other voters are held, and dropped when the round is confirmed. If a chosen follower is slow or down, they are sent
+    after HOLD_SECONDS. The core still counts the answers, so a wrong choice can only cost time.
+    """
+
+    def __init__(self, network: Network, later: Later) -> None:
+        self._network = network
+        self._held: Held[Heartbeat] = Held(later, network.send, network.flush)
+        self._spare: list[int] = []  # members without whom the last round was confirmed
+
+    def send(self, heartbeat: Heartbeat) -> None:
+        """Send a heartbeat, or hold it if its answer is probably not needed."""
+        if heartbeat.to_id in self._spare:
+            self._held.add(heartbeat)
+        else:
+            self._network.send(heartbeat)
+
+    def confirmed(self, seq: int, members: Mapping[int, Progress]) -> None:
+        """A quorum of `members` has confirmed the rounds up to `seq`."""
+        self._spare = [member_id for member_id, progress in members.items() if progress.read_seq < seq]
+        for heartbeat in list(self._held.messages.values()):
+            if heartbeat.read_seq <= seq:
+                self._held.drop(heartbeat.to_id)
+
+    def tick(self) -> None:
+        """Call before the tick's heartbeats are sent. All members get them and the next round, and may be chosen."""
+        self._spare = []

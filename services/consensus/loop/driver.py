@@ -18,19 +18,16 @@ from typing import Final, Protocol
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.space import Room
 from quorate.consensus.log.wal import ENTRY_BYTES
-from quorate.consensus.loop.commit_news import CommitNews
-from quorate.consensus.loop.direct_reads import DirectReads
+from quorate.consensus.loop.delays import CommitNews, ReadQuorum
 from quorate.consensus.loop.intake import Intake
 from quorate.consensus.loop.proposals import Proposals
-from quorate.consensus.loop.read_quorum import ReadQuorum
-from quorate.consensus.loop.reads import Reads
+from quorate.consensus.loop.reads import DirectReads, Reads
 from quorate.consensus.loop.replica import Network, Replica, Times
 from quorate.consensus.loop.retention import Retention
 from quorate.consensus.loop.role_reports import RoleReports
 from quorate.consensus.loop.snapshots import SnapshotSender
 from quorate.consensus.loop.storage_stream import Disk, StorageStream
-from quorate.consensus.members.known_members import KnownMembers
-from quorate.consensus.members.membership import Membership
+from quorate.consensus.members.membership import KnownMembers, Membership
 from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage, PeerMessage
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal

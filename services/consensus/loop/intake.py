@@ -11,11 +11,10 @@ from typing import Final
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.space import Room
 from quorate.consensus.log.wal import ENTRY_BYTES, Wal, batch_bytes
-from quorate.consensus.loop import acceptance
-from quorate.consensus.loop.commit_news import CommitNews
-from quorate.consensus.loop.distrust import Distrust
+from quorate.consensus.loop.delays import CommitNews
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.loop.storage_stream import StorageStream
+from quorate.consensus.members.membership import Membership
 from quorate.consensus.peers.frames import (
     Call,
     CallReply,
@@ -30,6 +29,7 @@ from quorate.consensus.peers.frames import (
 )
 from quorate.consensus.raft.messages import (
     Append,
+    EntryKind,
     Forward,
     ForwardRefused,
     ImpossibleMessage,
@@ -42,6 +42,9 @@ from quorate.consensus.raft.messages import (
     Vote,
 )
 from quorate.node import logs
+from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import levels
+from quorate.wire.messages import STORAGE_WORKER, Op, Origin, pack_chunk, pack_command
 
 log = logs.named("raft")
 
@@ -109,7 +112,7 @@ class Intake:
         Raises DamagedLog, and marks the log durably, if the message proves that this member lost acknowledged entries.
         """
         try:
-            acceptance.check(message, self._members.current)
+            check_entries(message, self._members.current)
             self._core.step(message)
         except LostEntries as loss:
             raise loss_mark.leave_mark(self._wal.directory, str(loss)) from loss
@@ -130,3 +133,67 @@ class Intake:
         if is_first:
             self._stream.isolate()
             core.propose(distrust.alarm())
+
+
+def check_entries(message: Message, membership: Membership) -> None:
+    """Raise ImpossibleMessage for an entry that could not be applied.
+
+    Every member applies every committed entry, and again after each restart. An entry that cannot be decoded would
+    therefore end all members for good. Membership changes are decoded before they enter the log.
+    """
+    if isinstance(message, Append):
+        for entry in message.entries:
+            if entry.kind > EntryKind.NOOP:
+                _check_entry(entry.kind, entry.payload, membership)
+    elif isinstance(message, Forward) and message.kind == EntryKind.ATTR:
+        _check_entry(message.kind, message.payload, membership)
+        if levels.unpack(message.payload, 0) is not None:
+            raise ImpossibleMessage("only a leader raises the level of the cluster, after it has asked all members")
+
+
+def _check_entry(kind: int, payload: bytes, membership: Membership) -> None:
+    try:
+        if kind == EntryKind.CONF:
+            membership.with_conf(0, payload)
+        elif kind == EntryKind.ATTR:
+            membership.with_attributes(0, payload)
+        else:
+            raise ImpossibleMessage(f"an entry of kind {kind}, which this version does not know")
+    except ValueError as error:
+        raise ImpossibleMessage(f"a change of the membership that cannot be read: {error}") from error
+
+
+class Distrust:
+    """The reaction to a leader whose history contradicts an entry that is committed on this member.
+
+    Raft excludes this as long as no majority forgets its votes and acknowledgements. Two emptied disks of three are
+    enough to cause it, and then only the operator can tell which history is the right one. Both sides therefore stop:
+    this member refuses its clients and reports the reason in its status, and the CORRUPT alarm makes the other members
+    refuse theirs.
+    """
+
+    def __init__(self, member_id: int, incarnation: int) -> None:
+        self.finding = ""
+        self._member_id = member_id
+        self._incarnation = incarnation
+        self._alarms = 0
+
+    @property
+    def ailment(self) -> str:
+        """The text for the errors of the status."""
+        return f"quorate: this member and its leader have different histories: {self.finding}" if self.finding else ""
+
+    def note(self, finding: str, leader_id: int) -> None:
+        """Record that the leader sent a message which contradicts a committed entry."""
+        if not self.finding:
+            log.error("the leader has another history than this member", leader_id=f"{leader_id:x}", finding=finding)
+        self.finding = finding
+
+    def alarm(self) -> bytes:
+        """The log entry that raises the alarm."""
+        request = rpc.AlarmRequest(
+            action=rpc.AlarmRequest.ACTIVATE, memberID=self._member_id, alarm=rpc.AlarmType.CORRUPT
+        )
+        self._alarms += 1
+        origin = Origin(self._member_id, self._incarnation, STORAGE_WORKER)  # the result is not needed
+        return pack_chunk(origin, self._alarms, [pack_command(Op.ALARM, request.SerializeToString())])

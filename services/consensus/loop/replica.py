@@ -6,8 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from quorate.consensus.members.known_members import KnownMembers
-from quorate.consensus.members.membership import Member, Membership
+from quorate.consensus.members.membership import KnownMembers, Member, Membership
 from quorate.consensus.peers.frames import PeerMessage
 from quorate.consensus.peers.snapshot_transfer import Snapshot
 from quorate.consensus.raft.core import RaftCore

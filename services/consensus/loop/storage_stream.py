@@ -3,20 +3,26 @@
 Storage reports its position whenever it connects. After a restart of this process, storage may be ahead of the known
 commit index. The stream then starts when the commit index has reached that position. Storage never receives two
 different entries for the same index.
+
+The database must belong to the history of this log; its index alone does not show that. After a restored disk, a
+mixture of two backups or `--force-new-cluster` the log can have different entries at the indexes that the database has
+applied. The term of the last applied entry decides: an index and a term identify one entry of a cluster, and everything
+before it (Log Matching Property, paper 5.3).
+
+Another cluster has the same indexes and terms for other entries. So the lineage of the database (`wire.lineage`) has to
+fit the log, too.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from enum import Enum
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
-from quorate.consensus.loop import histories
-from quorate.consensus.loop.histories import Applied, Verdict
-from quorate.consensus.members.known_members import KnownMembers
-from quorate.consensus.members.membership import Meta
+from quorate.consensus.members.membership import KnownMembers, Meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.peers.snapshot_transfer import delete_received, received_path
 from quorate.consensus.raft.core import RaftCore
@@ -24,7 +30,7 @@ from quorate.consensus.raft.messages import Entry, EntryKind, Role
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.advice import RESTORE_BACKUP, RESTORE_DATABASE
 from quorate.wire import messages
-from quorate.wire.lineage import Lineage
+from quorate.wire.lineage import Lineage, checksum_of
 from quorate.wire.messages import ENTRY, IMAGE, START, STORAGE_HELLO, STORAGE_LINEAGE, STORAGE_PID, STORAGE_PLACE, Kind
 from quorate.wire.sockets import Channel
 
@@ -171,7 +177,7 @@ class StorageStream:
     def _continues_log(self) -> bool:
         """True if storage can continue at its position. False if that is unknown yet, or if it must start again."""
         core, applied = self._core, self._applied
-        match histories.judge(core, applied, self._is_new_log, self.cluster_index):
+        match judge(core, applied, self._is_new_log, self.cluster_index):
             case Verdict.SAME:
                 if found := self._contradiction():
                     self._disown(found)
@@ -190,7 +196,7 @@ class StorageStream:
     def _contradiction(self) -> str:
         if self._is_own or self._lineage is None:
             return ""
-        found = histories.contradiction(self._core, self._meta().membership.cluster_id, self._lineage)
+        found = contradiction(self._core, self._meta().membership.cluster_id, self._lineage)
         self._is_own = not found
         return found
 
@@ -258,3 +264,49 @@ class StorageStream:
             self.start_index = start
         else:
             self.install(meta.snapshot_index, meta.snapshot_term, path)
+
+
+class Applied(NamedTuple):
+    """The last entry that a database has applied; (0, 0) if it is empty."""
+
+    index: int  # type: ignore[assignment]  # the Raft term; it hides tuple.index, which is not used
+    term: int
+
+
+class Verdict(Enum):
+    """The result of comparing a database with the log."""
+
+    SAME = "same"  # the log continues the database, or the database is so old that an image replaces it
+    OTHER = "other"  # the database has applied an entry that was never committed in this log
+    AHEAD = "ahead"  # no contradiction, but the log is not known to be committed that far
+    LOST = "lost"  # the log had the entry, because storage applied it from there, and has lost it
+
+
+def contradiction(core: RaftCore, cluster_id: int, lineage: Lineage) -> str:
+    """Why a database is not of this cluster, although its last entry may have the index and the term of one in the log.
+
+    Empty if nothing contradicts. Call it only if the log has an entry with that index and term, or begins after it.
+    """
+    if lineage.is_foreign_to(cluster_id):
+        return f"it belongs to the cluster {lineage.cluster_id:x}, and the log to the cluster {cluster_id:x}"
+    payload = core.payload_at(lineage.witness_index)
+    if payload is not None and checksum_of(payload) != lineage.witness_checksum:
+        return f"it belongs to another cluster with the same id, which had another entry {lineage.witness_index}"
+    return ""
+
+
+def judge(core: RaftCore, applied: Applied, is_new_log: bool, cluster_index: int | None) -> Verdict:
+    """Compare the last entry applied by the database with the log.
+
+    `is_new_log` is True if the log started empty beside this database, so that it may lack entries which the database
+    has. `cluster_index` is the commit index that a quorum confirmed after the database reported its position; None if
+    unknown.
+    """
+    if not applied.index:
+        return Verdict.SAME
+    term = core.term_at(applied.index)
+    if term == applied.term or applied.index < core.first_index - 1:
+        return Verdict.SAME
+    if applied.index <= core.commit_index or (cluster_index is not None and cluster_index < applied.index):
+        return Verdict.OTHER
+    return Verdict.AHEAD if is_new_log else Verdict.LOST

@@ -132,7 +132,7 @@ class Condition(NamedTuple):
     to_id: int
     term: int
     applied_index: int
-    is_well: bool  # see `fitness.Fitness`
+    is_well: bool  # see `handover.Fitness`
 
 
 class SnapshotMeta(NamedTuple):

@@ -1,24 +1,38 @@
-"""`--force-new-cluster`: a member that lost all others for good continues alone, with its ids and all its data.
+"""The two ways to a new cluster with existing data: `--force-new-cluster`, and a restored backup.
 
+`--force-new-cluster`: a member that lost all others for good continues alone, with its ids and all its data.
 An additional entry makes it the only voter. The whole log counts as committed then: the commit index of the lost
 members is unknown, and an acknowledged entry must not be dropped.
 
 The other members may still be running and continue their own history. The same index and term must never name different
-entries in the two histories, or a database moved from one to the other would be accepted (`loop/histories.py`). The new
-history therefore begins many terms later.
+entries in the two histories, or a database moved from one to the other would be accepted (`loop/storage_stream.py`).
+The new history therefore begins many terms later.
+
+The log of a restored member begins after index `len(members)` of term 1, as etcd's does after the entries that add the
+members. The log alone is therefore not enough for other members: a member that starts without the restored data
+receives an image.
 """
 
 from __future__ import annotations
 
-from quorate.consensus.members.known_members import known_membership
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from quorate.consensus.log.segments import DIRECTORY_MODE
+from quorate.consensus.log.wal import Wal
+from quorate.consensus.members.membership import Membership, Meta, known_membership
+from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
-from quorate.consensus.start.bootstrap import Start
+from quorate.consensus.start.bootstrap import Start, check_names_and_urls, founders
 from quorate.node import logs
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.advice import RESTORE_BACKUP
+from quorate.node.settings.config import Config
 
 log = logs.named("bootstrap")
+FIRST_TERM: Final = 1
 
 
 def go_alone(start: Start, terms: int) -> None:
@@ -43,3 +57,23 @@ def go_alone(start: Start, terms: int) -> None:
     for member in membership.ordered():
         if member.id != own:
             log.warn("forcing removal of member", member_id=f"{member.id:x}", name=member.name)
+
+
+def beginning(config: Config) -> Meta:
+    """The initial metadata of the member in `config`; its log begins after `snapshot_index`.
+
+    Raises the same OperatorErrors as founding a cluster.
+    """
+    check_names_and_urls(config)
+    members = founders(config)
+    founded = Membership.founded(list(members.values()))
+    index = len(members)
+    own = next(member.id for member in members.values() if member.name == config.name)
+    return Meta(own, replace(founded, index=index), index, FIRST_TERM)
+
+
+def write_log(directory: Path, meta: Meta) -> None:
+    """Create the log's directory with all files needed to start; durable on return."""
+    directory.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
+    MetaFiles(directory).write(meta)
+    Wal.create(directory, meta.membership.cluster_id, meta.member_id).close()

@@ -18,7 +18,7 @@ from pathlib import Path
 import click
 
 from quorate.consensus.members.membership import Member, Membership, Meta
-from quorate.consensus.start.restored_log import FIRST_TERM
+from quorate.consensus.start.new_cluster import FIRST_TERM
 from quorate.ctl.files.bbolt import BboltError
 from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.node import logs

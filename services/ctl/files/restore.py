@@ -15,7 +15,7 @@ import click
 
 from quorate.consensus.log.segments import write_durably
 from quorate.consensus.members.membership import Meta
-from quorate.consensus.start import restored_log as log
+from quorate.consensus.start import new_cluster as log
 from quorate.ctl.files import etcd_file
 from quorate.node.disk.directories import sync_directory
 from quorate.node.launcher import run_directory

@@ -44,7 +44,7 @@ from urllib.parse import quote
 import google_crc32c
 
 from quorate.node.disk.directories import sync_directory
-from quorate.storage.db import sqlite_version
+from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.messages import MAIN_SHIFT, MAINS_MAX
 
 VERSION: Final = 5
@@ -166,6 +166,12 @@ RAISE: Final = (*(each.replace("TABLE", "TABLE IF NOT EXISTS") for each in LATER
 
 # UnicodeDecodeError: SQLite's message quotes the invalid text, so Python cannot decode the message itself.
 READING_FAILED: Final = (sqlite3.DatabaseError, UnicodeDecodeError)
+Version = tuple[int, int, int]
+
+SQLITE_OLDEST: Final[Version] = (3, 37, 0)  # first version with STRICT tables
+RESET_BUG_SINCE: Final[Version] = (3, 7, 0)
+RESET_BUG_MENDED: Final[Version] = (3, 51, 3)
+RESET_BUG_BACKPORTS: Final = ((3, 44, 6), (3, 50, 7))  # the first fixed version of each older line
 
 
 class DamagedDatabase(Exception):
@@ -188,7 +194,7 @@ def open_writer(path: Path) -> sqlite3.Connection:
     OperatorError if SQLite is too old. sqlite3.OperationalError if the file cannot be used now: a full or failing disk
     does not mean that the content is damaged.
     """
-    sqlite_version.check()
+    check_sqlite_version()
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     try:
         return _open_writer(path)
@@ -226,7 +232,7 @@ def open_reader(path: Path, *, is_mapped: bool = False) -> sqlite3.Connection:
     With `is_mapped`, SQLite reads pages from the system's cache without copying them, which halves the time of a large
     read. A page that the disk cannot read then ends the process by SIGBUS, not by an exception.
     """
-    sqlite_version.check()
+    check_sqlite_version()
     options, is_alone = "mode=ro", False
     if not os.access(path.parent, os.W_OK) and not path.with_name(f"{path.name}-shm").exists():
         # SQLite cannot create the -shm file, through which connections coordinate. So nobody else has the file open.
@@ -397,3 +403,36 @@ def _check_ours(connection: sqlite3.Connection, path: Path) -> None:
         raise DamagedDatabase(text) if found in made.values() else WrongFormat(text)
     if found != made[version]:
         raise DamagedDatabase(f"the database {path} is damaged: its tables are not described as they were")
+
+
+def check_sqlite_version(version: Version = sqlite3.sqlite_version_info) -> None:
+    """OperatorError if Python is linked with an SQLite that cannot read the database."""
+    if version < SQLITE_OLDEST:
+        raise OperatorError(
+            f"this Python uses SQLite {_dotted(version)}, and Quorate needs {_dotted(SQLITE_OLDEST)} or newer:"
+            " install a Python that is linked with one"
+        )
+
+
+def has_reset_bug(version: Version = sqlite3.sqlite_version_info) -> bool:
+    """Whether a checkpoint that begins during a commit of another connection can lose pages.
+
+    sqlite.org/wal.html, "The WAL-Reset Bug". Storage never runs both at the same time (`Database.alone_in_wal`). Other
+    programs that write to the file of a running member may do so.
+    """
+    is_backport = any(version[:2] == sound[:2] and version >= sound for sound in RESET_BUG_BACKPORTS)
+    return RESET_BUG_SINCE <= version < RESET_BUG_MENDED and not is_backport
+
+
+def reset_bug_warning(version: Version = sqlite3.sqlite_version_info) -> str:
+    """A warning for the operator in one sentence, empty for a version without the bug."""
+    if not has_reset_bug(version):
+        return ""
+    return (
+        f"SQLite {_dotted(version)} has the WAL-reset bug, which Quorate works around: never open the database of a"
+        f" running member with another program, and update SQLite to {_dotted(RESET_BUG_MENDED)} or newer"
+    )
+
+
+def _dotted(version: Version) -> str:
+    return ".".join(map(str, version))

@@ -52,7 +52,7 @@ class Explorer:
 
     def _answer(self, identity: bytes, question: explore.Question) -> bytes | Deferred:
         # Only members that are explored load these.
-        from quorate.storage.explore import differences, key_history, past_tree, search, tree, usage, views
+        from quorate.storage.explore import differences, key_history, search, tree, usage, views
 
         if question.HasField("rights") and not identity and self._state.auth.enabled:
             return explore.Answer(grants=explore.Grants(enabled=True)).SerializeToString()  # no name, no permissions
@@ -63,7 +63,7 @@ class Explorer:
             case "tree":
                 return tree.answer(store, readable, question.tree)
             case "past_tree":
-                return past_tree.answer(store, readable, question.past_tree)
+                return tree.past_answer(store, readable, question.past_tree)
             case "find":
                 return search.answer(store, readable, question.find)
             case "find_values":

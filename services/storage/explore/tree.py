@@ -1,6 +1,9 @@
 """The folders of a prefix with exact counts, from the key index alone.
 
 The index is sorted, so a folder costs two bisections however many keys it holds.
+
+For a recent revision, the key index of now is corrected by the keys changed since. Older revisions are not answered
+here, because the changes since are read on the main thread. api then reads the keys.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from quorate.wire.messages import MAIN_SHIFT
 
 CHILDREN_MAX: Final = 100  # in one answer: about a millisecond of the main thread
 JOINED_BYTES_MAX: Final = 4096  # of a folder that is merged with its subfolders
+CHANGES_MAX: Final = 5000  # between the revision and the present: a few milliseconds of the main thread
 
 
 def answer(store: Store, readable: IntervalSet, question: explore.Tree) -> bytes:
@@ -100,3 +104,104 @@ def joined(ends: list[bytes], folder: bytes, delimiter: bytes) -> bytes:
 def end_position(keys: SortedList[bytes], end: bytes | None) -> int:
     """The position of the first key beyond an interval."""
     return len(keys) if end is None else int(keys.bisect_left(end))
+
+
+class Keys:
+    """The keys that were alive at a revision, in order."""
+
+    def __init__(self, store: Store, revision: int) -> None:
+        self._live = store.index.live
+        self._newest = store.index.newest
+        self._then = store.rewind(revision)
+        gone: list[bytes] = []
+        new: list[bytes] = []
+        for key, record in self._then.items():
+            was_alive = bool(record) and not record & 1
+            if was_alive != (not self._newest.get(key, 1) & 1):
+                (gone if was_alive else new).append(key)
+        self._gone: SortedList[bytes] = SortedList(gone)  # alive then, not now
+        self._new: SortedList[bytes] = SortedList(new)  # alive now, not then
+
+    def count(self, first: bytes, end: bytes | None) -> int:
+        """Number of keys in an interval."""
+        live, gone, new = (
+            max(0, end_position(keys, end) - keys.bisect_left(first)) for keys in (self._live, self._gone, self._new)
+        )
+        return live + gone - new
+
+    def first(self, begin: bytes, end: bytes | None) -> bytes | None:
+        """The first key of an interval, None if there is none."""
+        return min(self._ends(begin, end, is_last=False), default=None)
+
+    def last(self, begin: bytes, end: bytes | None) -> bytes | None:
+        """The last key of an interval, None if there is none."""
+        return max(self._ends(begin, end, is_last=True), default=None)
+
+    def record(self, key: bytes) -> int:
+        """The record of a key that was alive."""
+        return self._then.get(key) or self._newest[key]
+
+    def _is_new(self, key: bytes) -> bool:
+        record = self._then.get(key, 2)
+        return not record or bool(record & 1)
+
+    def _ends(self, begin: bytes, end: bytes | None, *, is_last: bool) -> list[bytes]:
+        found = []
+        for keys in (self._live, self._gone):
+            ordered = keys.irange(begin, end, (True, False), reverse=is_last)
+            nearest = next((key for key in ordered if keys is self._gone or not self._is_new(key)), None)
+            if nearest is not None:
+                found.append(nearest)
+        return found
+
+
+def past_answer(store: Store, readable: IntervalSet, question: explore.PastTree) -> bytes:
+    """The children of a prefix in order, at most CHILDREN_MAX at a time. `interrupted`: the revision is too old."""
+    tree = question.tree
+    revision = store.check_revision(question.revision)
+    view = View.of(readable, tree.prefix, end_of(tree.prefix))
+    found = explore.Answer(revision=revision, compact_revision=store.compact_revision, partial=view.is_partial)
+    if _is_too_old(store, revision):
+        found.interrupted = True
+        return found.SerializeToString()
+    keys = Keys(store, revision)
+    room = Room(tree.limit, CHILDREN_MAX)
+    for first, end in view.parts:
+        found.total += keys.count(first, end)
+        if found.next or (tree.start and end is not None and end <= tree.start):
+            continue
+        _walk_past(keys, (max(first, tree.start), end), tree, found, room)
+    return found.SerializeToString()
+
+
+def _is_too_old(store: Store, revision: int) -> bool:
+    """Whether there were too many changes since. One revision may have any number of them."""
+    if store.revision - revision > CHANGES_MAX:
+        return True
+    beyond = "SELECT 1 FROM history WHERE id >= ? ORDER BY id LIMIT 1 OFFSET ?"
+    return bool(store.database.connection.execute(beyond, (revision + 1 << MAIN_SHIFT, CHANGES_MAX)).fetchall())
+
+
+def _walk_past(keys: Keys, part: Interval, tree: explore.Tree, found: explore.Answer, room: Room) -> None:
+    """Add the children of a part."""
+    begin, end = part
+    while (nearest := keys.first(begin, end)) is not None:
+        if room.is_used_up:
+            found.next = nearest
+            return
+        room.use(len(nearest))
+        cut = nearest.find(tree.delimiter, len(tree.prefix)) if tree.delimiter else -1
+        if cut < 0:
+            found.children.add(path=nearest, keys=1, mod_revision=keys.record(nearest) >> MAIN_SHIFT)
+            begin = nearest + b"\0"
+            continue
+        folder = nearest[: cut + len(tree.delimiter)]
+        beyond = end_of(folder)
+        if beyond is None or (end is not None and end < beyond):
+            beyond = end
+        last = keys.last(nearest, beyond)
+        assert last is not None, "the nearest key is in its folder"
+        add_folder(found, folder, joined([nearest, last], folder, tree.delimiter), [keys.count(nearest, beyond)])
+        if beyond is None:
+            return
+        begin = beyond

@@ -26,9 +26,8 @@ from quorate.storage.machine.state import State
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import TokenGrant
-from quorate.wire.messages import RESULT, STORAGE_WORKER, Chunk, Op, commands_of
+from quorate.wire.messages import RESULT, STORAGE_WORKER, Chunk, Op, commands_of, split_stamp
 from quorate.wire.requests import LEASE_COST_BYTES, plain_put_end, put_cost, txn_cost
-from quorate.wire.stamps import split
 from quorate.wire.v2 import Method, V2Error
 from quorate.wire.v2 import Request as V2Request
 from quorate.wire.versions import CLUSTER_VERSION_OF_LEVEL_0
@@ -109,7 +108,7 @@ class Applier:
         judged = self.auth.enabled and chunk.origin.worker != STORAGE_WORKER
         results: list[bytes | OutOfSpace] = []
         store = self.store
-        unix_s, packed = split(chunk.commands)
+        unix_s, packed = split_stamp(chunk.commands)
         records = unix_s > 0 or store.moments.is_on
         revision = store.revision
         for op, identity, body in commands_of(packed):

@@ -8,8 +8,8 @@ finished revision itself. Deleting is idempotent, so an interrupted compaction i
 
 Keys are changed in any order, so the superseded records are spread over the whole file. They are collected first and
 deleted in the order of their pages: each page is then read and written once, not once per record. A slice ends after a
-millisecond. Under load a pause follows each slice (`pacing`), and the changed pages are committed before there are many
-(`wants_commit`). So no put waits long for either.
+millisecond. Under load a pause follows each slice (`db/upkeep.py`), and the changed pages are committed before there
+are many (`wants_commit`). So no put waits long for either.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from typing import Final
 
 from quorate.node import logs
 from quorate.node.buckets import Buckets
-from quorate.storage.db.pacing import SLICE_SECONDS, Rest, next_size
 from quorate.storage.db.schema import PAGE_BYTES
+from quorate.storage.db.upkeep import SLICE_SECONDS, Rest, next_size
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT, main_revision

@@ -93,7 +93,7 @@ class Store:
         self._facts_old: dict[bytes, Facts] = {}
         # Each generation has the facts of all keys that were overwritten since this record id.
         self._facts_since = self._facts_old_since = self.main << MAIN_SHIFT
-        self._rows: dict[int, bytes] = {}  # by record: see `key_lists`
+        self._rows: dict[int, bytes] = {}  # by record: see `ranges.KeyList`
         self._rows_old: dict[int, bytes] = {}
         self._recent_bytes = 0
         self._rewinds: OrderedDict[int, tuple[dict[bytes, int], int]] = OrderedDict()
@@ -225,7 +225,7 @@ class Store:
 
     @property
     def known_rows(self) -> tuple[Mapping[int, bytes], Mapping[int, bytes]]:
-        """Pairs without values (`key_lists`) of some records. Search the first mapping, then the second."""
+        """Pairs without values (`ranges.KeyList`) of some records. Search the first mapping, then the second."""
         return self._rows, self._rows_old
 
     def remember_rows(self, learned: Mapping[int, bytes]) -> None:

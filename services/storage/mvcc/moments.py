@@ -1,7 +1,7 @@
 """Who changed the store, when, and by which command.
 
 A row covers all changes from its revision up to the next row. So a change needs a row only if its user, its second or
-its cause differs from those of the change before. Changes without a stamp (`wire.stamps`) are covered by one row
+its cause differs from those of the change before. Changes without a stamp (`wire.messages`) are covered by one row
 without a time.
 
 All members make the same rows, because everything comes from the log. Hashes of the history do not include them.

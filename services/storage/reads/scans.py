@@ -17,8 +17,8 @@ from quorate.storage.db import schema
 from quorate.storage.db.database import read_blobs, read_in_order
 from quorate.storage.db.records import integer_field
 from quorate.storage.mvcc import ranges
-from quorate.storage.mvcc.key_lists import KeyList
 from quorate.storage.mvcc.kvstore import Store, walk_back
+from quorate.storage.mvcc.ranges import KeyList
 from quorate.storage.reads.flows import PART_BYTES, Flow
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT

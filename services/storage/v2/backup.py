@@ -15,8 +15,7 @@ from typing import Final
 from quorate.storage.bbolt.writer import Bucket, leaves
 from quorate.storage.db import schema
 from quorate.storage.v2 import tables
-from quorate.storage.v2.statistics import Statistics
-from quorate.storage.v2.store import ROOT
+from quorate.storage.v2.store import ROOT, Statistics
 
 NAME: Final = b"quorate_v2"
 _NUMBER: Final = Struct(">Q")  # of a node; that of the root has the index of the store for a value

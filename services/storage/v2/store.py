@@ -6,14 +6,13 @@ is that of etcd 3.4 (etcdserver/api/v2store), and clients can see it.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, Generic
 
-from quorate.storage.v2.expiry import Expiry
-from quorate.storage.v2.history import Change, History
-from quorate.storage.v2.nodes import NAMESPACE_BYTES, SECOND_NS, Node
-from quorate.storage.v2.statistics import EXPIRED, Statistics
-from quorate.storage.v2.waits import Place, Waits, event_of, nothing_until
+from quorate.storage.v2.events import Change, History, Place, Waits, event_of, nothing_until
+from quorate.storage.v2.nodes import NAMESPACE_BYTES, SECOND_NS, Expiry, Node
 from quorate.wire.v2 import KEYS, Ecode, Event, Method, Request, V2Error, Wait
 
 FIRST_INDEX: Final = 3  # etcd's members have recorded themselves by then; clients take an index of 0 for none
@@ -21,6 +20,22 @@ ROOT: Final = 0  # numbers of the two directories that are always there
 KEYS_ROOT: Final = 1
 READ_ONLY: Final = (b"/", KEYS)
 EARLIEST_NS: Final = 946_684_800 * SECOND_NS  # the year 2000: a new key that expires before it stays forever
+_FIELDS: Final = {
+    "get": "gets",
+    "set": "sets",
+    "delete": "delete",
+    "update": "update",
+    "create": "create",
+    "compareAndSwap": "compareAndSwap",
+    "compareAndDelete": "compareAndDelete",
+}
+EXPIRED: Final = "expireCount"
+_COUNTED_AS_SUCCESS: Final = {  # refusals that etcd counts so
+    "delete": (Ecode.ROOT_READ_ONLY,),
+    "update": (Ecode.ROOT_READ_ONLY, Ecode.NOT_FILE),
+    "compareAndSwap": (Ecode.ROOT_READ_ONLY,),
+    "compareAndDelete": (Ecode.NOT_FILE, Ecode.TEST_FAILED),
+}
 
 
 class Store(Generic[Place]):
@@ -280,3 +295,34 @@ def _names(path: bytes) -> list[bytes]:
 def _json(action: str, node: str, previous: str = "") -> bytes:
     end = f',"prevNode":{previous}' if previous else ""
     return f'{{"action":"{action}","node":{node}{end}}}'.encode()
+
+
+class Statistics:
+    """Counters by the names that etcd gives them."""
+
+    def __init__(self) -> None:
+        self.counts = {f"{field}{end}": 0 for field in _FIELDS.values() for end in ("Success", "Fail")} | {EXPIRED: 0}
+
+    @contextmanager
+    def counted(self, action: str) -> Iterator[None]:
+        """Count the request that is carried out in this block, as failed if it raises V2Error."""
+        outcome = "Success"
+        try:
+            yield
+        except V2Error as error:
+            if error.code not in _COUNTED_AS_SUCCESS.get(action, ()):
+                outcome = "Fail"
+            if action == "create" and error.code == Ecode.NOT_DIR:
+                self.counts["setsFail"] += 1  # as etcd does
+            raise
+        finally:
+            self.counts[f"{_FIELDS[action]}{outcome}"] += 1
+
+    def load(self, text: str) -> None:
+        """Go on from stored counters."""
+        stored = json.loads(text)
+        self.counts = {name: int(stored[name]) for name in self.counts}
+
+    def text(self, watchers: int = 0) -> str:
+        """The counters as JSON, with the number of clients that wait now."""
+        return json.dumps(self.counts | {"watchers": watchers}, separators=(",", ":"))

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from quorate.storage.db.schema import opened, sealed
-from quorate.storage.v2.history import Change
+from quorate.storage.v2.events import Change
 from quorate.storage.v2.nodes import Node
 from quorate.storage.v2.store import KEYS_ROOT, ROOT, Store
 

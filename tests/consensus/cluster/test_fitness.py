@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.consensus.cluster.fitness import BUSY_S_MAX, LAG_ENTRIES, SLOW_WINDOWS, Complaint, Facts, Fitness
+from quorate.consensus.cluster.handover import BUSY_S_MAX, LAG_ENTRIES, SLOW_WINDOWS, Complaint, Facts, Fitness
 
 TICKS = 10  # an election timeout
 WELL = Facts(

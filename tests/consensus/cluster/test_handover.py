@@ -8,8 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus.cluster.fitness import Complaint, Facts, Fitness
-from quorate.consensus.cluster.handover import Resignation, successor
+from quorate.consensus.cluster.handover import Complaint, Facts, Fitness, Resignation, successor
 from quorate.consensus.loop.replica import Replica, Times
 from quorate.consensus.peers.frames import Condition, ConditionQuery
 from quorate.consensus.raft.messages import NOBODY, ConfState, Role

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.consensus.members.known_members import known_membership
 from quorate.consensus.members.membership import (
     Member,
     Membership,
     Meta,
+    known_membership,
     membership_from_json,
     membership_json,
     pack_attributes,

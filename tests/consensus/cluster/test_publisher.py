@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.consensus.cluster.publisher import new_cluster_version
+from quorate.consensus.cluster.attributes import new_cluster_version
 
 
 @pytest.mark.parametrize(

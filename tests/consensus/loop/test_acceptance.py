@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.loop import acceptance
+from quorate.consensus.loop import intake
 from quorate.consensus.members.membership import Member, Membership, pack_attributes, pack_newcomer
 from quorate.consensus.raft import confchange
 from quorate.consensus.raft.messages import Append, Entry, EntryKind, Forward, ImpossibleMessage, Message
@@ -38,7 +38,7 @@ def carriers(kind: int, payload: bytes) -> list[Message]:
 def test_an_undecodable_change_is_rejected(kind: int, payload: bytes) -> None:
     for message in carriers(kind, payload):
         with pytest.raises(ImpossibleMessage, match="cannot be read"):
-            acceptance.check(message, CLUSTER)
+            intake.check_entries(message, CLUSTER)
 
 
 @pytest.mark.parametrize(
@@ -53,6 +53,6 @@ def test_an_undecodable_change_is_rejected(kind: int, payload: bytes) -> None:
 )
 def test_a_valid_change_is_accepted(kind: int, payload: bytes) -> None:
     for message in carriers(kind, payload):
-        acceptance.check(message, CLUSTER)
+        intake.check_entries(message, CLUSTER)
         change = CLUSTER.with_conf if kind == EntryKind.CONF else CLUSTER.with_attributes
         assert change(7, payload).index == 7

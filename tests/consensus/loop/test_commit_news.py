@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.loop.commit_news import CommitNews
+from quorate.consensus.loop.delays import CommitNews
 from quorate.consensus.raft.messages import Append, Commit, ReadResp
 from tests.consensus.held_wire import HeldWire
 

@@ -5,9 +5,9 @@ second member may vote.
 from types import SimpleNamespace
 from typing import Any
 
-from quorate.consensus.loop.direct_reads import PAUSE_TICKS, DirectReads
+from quorate.consensus.loop.reads import PAUSE_TICKS, DirectReads
 from quorate.consensus.raft.messages import ConfState, Role
-from quorate.storage.reads.direct_reads import DirectReads as Permission
+from quorate.storage.read_requests import DirectReads as Permission
 from quorate.wire.messages import DIRECT, Kind
 
 MEMBER, CONSENSUS, STORAGE = 1, 70, 80  # the last two are incarnations of their processes

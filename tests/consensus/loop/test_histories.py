@@ -12,7 +12,7 @@ from harness.fakes.neighbours import Applied as Command
 from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown
 from quorate.consensus.log.loss_mark import MARK
 from quorate.consensus.log.wal_format import DamagedLog
-from quorate.consensus.loop.histories import Applied, Verdict, judge
+from quorate.consensus.loop.storage_stream import Applied, Verdict, judge
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
 from quorate.wire.messages import STORAGE_PLACE, Kind

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.consensus.loop.read_quorum import ReadQuorum
+from quorate.consensus.loop.delays import ReadQuorum
 from quorate.consensus.raft.messages import Heartbeat
 from tests.consensus.held_wire import HeldWire
 

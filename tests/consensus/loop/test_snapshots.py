@@ -20,8 +20,7 @@ from harness.fakes.neighbours import NoNetwork
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Replica, Times
 from quorate.consensus.loop.snapshots import IMAGE_LIFETIME_S, PIN_PATIENCE_S, RETRY_S, Pin, SnapshotSender
-from quorate.consensus.members.known_members import KnownMembers
-from quorate.consensus.members.membership import Member, Membership, pack_newcomer
+from quorate.consensus.members.membership import KnownMembers, Member, Membership, pack_newcomer
 from quorate.consensus.peers import snapshot_transfer
 from quorate.consensus.peers.frames import (
     PeerMessage,

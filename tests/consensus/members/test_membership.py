@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from quorate.consensus.log.wal_format import DamagedLog
-from quorate.consensus.members.known_members import KnownMembers
 from quorate.consensus.members.membership import (
+    KnownMembers,
     Member,
     Membership,
     Meta,

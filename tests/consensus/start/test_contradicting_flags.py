@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from harness.nodes.servers import ROOT
 from quorate.consensus.members.membership import Meta
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
-from quorate.consensus.start import bootstrap, restored_log
+from quorate.consensus.start import bootstrap, new_cluster
 from quorate.consensus.start.new_cluster import go_alone
 from quorate.ctl import quorateutl
 from quorate.node.launcher.preparation import prepare_data_directory
@@ -53,7 +53,7 @@ def started(config: Config) -> Meta:
 )
 def test_restored_data_has_to_fit_the_flags(tmp_path: Path, restored, given, first, later, is_used) -> None:
     config = flags(tmp_path, *restored)
-    restored_log.write_log(config.wal_path, restored_log.beginning(config))
+    new_cluster.write_log(config.wal_path, new_cluster.beginning(config))
     if is_used:
         wal = bootstrap.start(config, nobody, SEGMENT_BYTES).wal
         wal.append([Entry(wal.last_index + 1, 2, EntryKind.NOOP, b"")], HardState(2, 0, 0))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.consensus.members.known_members import known_membership
+from quorate.consensus.members.membership import known_membership
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap

@@ -15,7 +15,7 @@ from quorate.proto import rpc_pb2
 from quorate.storage.backup import restoration
 from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
-from quorate.storage.mvcc.history import History
+from quorate.storage.mvcc.events import History
 from quorate.wire.watching import HistoryRead
 from tests.storage.member import Member
 

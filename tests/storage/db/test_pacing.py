@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.storage.db.pacing import PAUSE_SHARE, SLICE_SECONDS, Rest, next_size
+from quorate.storage.db.upkeep import PAUSE_SHARE, SLICE_SECONDS, Rest, next_size
 from quorate.wire import system
 
 

@@ -20,7 +20,7 @@ from harness import seeds
 from harness.faults.failing_sqlite import CHECKPOINT, LOCKED, UNLOCKED, Failure, failing
 from quorate.storage.db import schema
 from quorate.storage.db.database import Database
-from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.db.upkeep import Vacuum
 from tests.storage.member import Member
 
 ROUNDS = 60

@@ -12,9 +12,9 @@ import pytest
 
 from quorate.node.process.lifecycle import OperatorError
 from quorate.storage.db import database as databases
-from quorate.storage.db import sqlite_version
+from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
-from quorate.storage.db.vacuum import Vacuum
+from quorate.storage.db.upkeep import Vacuum
 from tests.storage.member import Member
 
 SECONDS = 10
@@ -125,12 +125,12 @@ def test_a_checkpoint_beyond_the_wal_is_damage(tmp_path: Path, monkeypatch: pyte
 def test_an_affected_version_of_sqlite_is_named_with_the_remedy(
     version: tuple[int, int, int], is_affected: bool
 ) -> None:
-    warning = sqlite_version.reset_bug_warning(version)
+    warning = schema.reset_bug_warning(version)
     assert is_affected == bool(warning)
     assert not is_affected or ("3.51.3" in warning and ".".join(map(str, version)) in warning)
 
 
 def test_a_version_without_strict_tables_is_rejected_in_one_sentence() -> None:
-    sqlite_version.check((3, 37, 0))
+    schema.check_sqlite_version((3, 37, 0))
     with pytest.raises(OperatorError, match=r"uses SQLite 3\.34\.1, and Quorate needs 3\.37\.0 or newer"):
-        sqlite_version.check((3, 34, 1))
+        schema.check_sqlite_version((3, 34, 1))

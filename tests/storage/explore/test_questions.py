@@ -14,7 +14,7 @@ from quorate.proto import auth_pb2, rpc_pb2
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.schema import DamagedDatabase
-from quorate.storage.explore import past_tree, search
+from quorate.storage.explore import search
 from quorate.storage.reads.scans import Deferred
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -130,7 +130,7 @@ def test_a_tree_of_a_recent_revision_is_the_tree_of_that_time(seed: int, member:
 
 
 def test_a_tree_of_a_distant_revision_is_left_to_others(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(past_tree, "CHANGES_MAX", 3)
+    monkeypatch.setattr("quorate.storage.explore.tree.CHANGES_MAX", 3)
     for _ in range(5):
         member.put(b"a")
     question = explore.Tree(delimiter=b"/")
@@ -270,7 +270,7 @@ def test_a_difference_that_takes_too_long_is_interrupted_and_ends_no_process(mem
 
 
 def test_one_revision_with_many_changes_is_not_rewound_on_the_main_thread(member, monkeypatch):
-    monkeypatch.setattr(past_tree, "CHANGES_MAX", 3)
+    monkeypatch.setattr("quorate.storage.explore.tree.CHANGES_MAX", 3)
     for number in range(5):
         member.put(b"a/%d" % number)
     member.delete(b"a/", range_end=b"a0")

@@ -7,9 +7,8 @@ import pytest
 
 from quorate.proto import kv_pb2, rpc_pb2
 from quorate.storage.db.database import Row, checked
-from quorate.storage.mvcc import history
-from quorate.storage.mvcc.events import pack_events
-from quorate.storage.mvcc.history import History
+from quorate.storage.mvcc import events
+from quorate.storage.mvcc.events import History, pack_events
 from quorate.wire.messages import EVENTS, Op, pack_command
 from quorate.wire.watching import HISTORY, HistoryRead, changes_of
 from tests.storage.member import Member
@@ -93,8 +92,8 @@ def test_a_slice_of_history_reads_only_the_rows_that_it_returns(
             drawn += 1
             yield row
 
-    monkeypatch.setattr(history, "checked", counted)
-    keys = history.WALKED_KEYS_MAX * 2
+    monkeypatch.setattr(events, "checked", counted)
+    keys = events.WALKED_KEYS_MAX * 2
     last = put_many(member, keys, 3000)
     member.state.commit()
     first, slice_revisions, slices = 2, 100, 0

@@ -17,8 +17,7 @@ from quorate.storage.db import schema
 from quorate.storage.machine.apply import EXPIRE
 from quorate.storage.mvcc.moments import Moment
 from quorate.wire.identity import Caller
-from quorate.wire.messages import MAIN_SHIFT, STORAGE_WORKER, Op, pack_command
-from quorate.wire.stamps import split, stamp
+from quorate.wire.messages import MAIN_SHIFT, STORAGE_WORKER, Op, pack_command, split_stamp, stamp
 from tests.storage.backup.test_etcd_file import written
 from tests.storage.explore.test_questions import ask, grant
 from tests.storage.member import Member
@@ -53,9 +52,9 @@ def rows(member: Member) -> list[tuple[Any, ...]]:
 
 def test_a_stamp_is_no_command_of_its_own() -> None:
     command = pack_command(Op.PUT, b"body")
-    assert split(stamp(NOON + 0.9) + command) == (NOON, command)
-    assert split(command) == (0, command)
-    assert split(stamp(NOON)[:-1]) == (0, stamp(NOON)[:-1])
+    assert split_stamp(stamp(NOON + 0.9) + command) == (NOON, command)
+    assert split_stamp(command) == (0, command)
+    assert split_stamp(stamp(NOON)[:-1]) == (0, stamp(NOON)[:-1])
 
 
 def test_a_row_is_made_only_where_something_differs(member: Member) -> None:

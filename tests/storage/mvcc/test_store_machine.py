@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from quorate.proto import kv_pb2, rpc_pb2
-from quorate.storage.mvcc import history, kvstore, ranges
-from quorate.storage.mvcc.history import History
+from quorate.storage.mvcc import events, kvstore, ranges
+from quorate.storage.mvcc.events import History
 from quorate.storage.reads import scans
 from quorate.wire import requests
 from quorate.wire.errors import CallFailed
@@ -262,10 +262,10 @@ def test_the_store_answers_like_a_simple_model(small: bool, monkeypatch: pytest.
         monkeypatch.setattr(scans, "FETCH_RECORDS", 2)
         monkeypatch.setattr(kvstore, "WALK_STEPS", 1)
         monkeypatch.setattr(kvstore, "NEAREST_RECORDS", 1)
-        monkeypatch.setattr(history, "WALKED_KEYS_MAX", 1)
-        monkeypatch.setattr(history, "WALKED_RECORDS_MAX", 3)
-        monkeypatch.setattr(history, "SCAN_REVISIONS", 3)
-        monkeypatch.setattr(history, "SCAN_WINDOWS_MAX", 2)
+        monkeypatch.setattr(events, "WALKED_KEYS_MAX", 1)
+        monkeypatch.setattr(events, "WALKED_RECORDS_MAX", 3)
+        monkeypatch.setattr(events, "SCAN_REVISIONS", 3)
+        monkeypatch.setattr(events, "SCAN_WINDOWS_MAX", 2)
     run_state_machine_as_test(
         StoreMachine,
         settings=settings(

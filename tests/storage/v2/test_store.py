@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from quorate.storage.db import schema
-from quorate.storage.v2.history import EVENTS_MAX
+from quorate.storage.v2.events import EVENTS_MAX
 from quorate.storage.v2.store import FIRST_INDEX, Store
 from quorate.wire.messages import Op
 from quorate.wire.v2 import KEYS, Ecode, Event, Method, Request, V2Error, Wait, unpack_answer

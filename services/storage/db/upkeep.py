@@ -1,4 +1,4 @@
-"""Returns free pages to the file system: Defragment in slices between two batches, without a pause in service."""
+"""Work on the database in short slices, with pauses while requests keep arriving: the pacing, and Defragment."""
 
 from __future__ import annotations
 
@@ -7,18 +7,40 @@ from typing import Final
 from quorate.node import logs
 from quorate.node.buckets import Buckets
 from quorate.storage.db.database import Database, room_for
-from quorate.storage.db.pacing import Rest, next_size
 from quorate.storage.db.schema import PAGE_BYTES
 from quorate.wire import system
 
+SLICE_SECONDS: Final = 0.001
+PAUSE_SHARE: Final = 3  # under load, the pause after a slice is this many times as long as the slice
 log = logs.named()
 
 SLICE_PAGES: Final = 128  # at most; half a megabyte, one to two milliseconds on a fast disk
 SLICE_PAGES_MIN: Final = 8
 
 
+class Rest:
+    """The pause after a slice."""
+
+    def __init__(self) -> None:
+        self._until = 0.0
+
+    @property
+    def is_on(self) -> bool:
+        """Whether the next slice should wait while batches keep arriving."""
+        return system.clock.perf_counter() < self._until
+
+    def begin(self, slice_seconds: float) -> None:
+        """A slice that took so long has ended."""
+        self._until = system.clock.perf_counter() + slice_seconds * PAUSE_SHARE
+
+
+def next_size(size: int, seconds: float, least: int, most: int) -> int:
+    """The size of a slice that takes SLICE_SECONDS, if one of `size` took `seconds`. At most twice as large."""
+    return max(least, min(most, int(size * min(2.0, SLICE_SECONDS / max(seconds, 1e-6)))))
+
+
 class Vacuum:
-    """Moves pages from the end of the file into free ones and truncates the file, until no page is free."""
+    """Returns free pages to the file system: Defragment in slices between two batches, without a pause in service."""
 
     def __init__(self, database: Database) -> None:
         self._database = database

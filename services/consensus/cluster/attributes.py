@@ -8,14 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from typing import Final
 
-from quorate.consensus.cluster.gate import Gate
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members.membership import pack_attributes, pack_cluster_version
 from quorate.consensus.raft.messages import NOBODY, EntryKind
 from quorate.node import logs
+from quorate.wire import levels
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
 
 log = logs.named("publisher")
+cluster_log = logs.named("cluster")
 
 RETRY_S: Final = 1.0  # a proposal may be lost on its way to the leader
 RETRY_S_MAX: Final = 8.0  # for a member that lags behind its own proposal; etcd repeats every 7 s
@@ -93,3 +94,57 @@ def new_cluster_version(current: str, known: Set[int | None]) -> str:
         return ""
     wanted = CLUSTER_VERSION_OF_LEVEL_0 if 0 in known else CLUSTER_VERSION
     return "" if wanted == current else wanted
+
+
+class Gate:
+    """Watches which members know the level of features that the cluster uses (`wire.levels`).
+
+    It goes by the hello of each connected member, so a downgraded member counts as what it is now.
+    """
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        self._logged: frozenset[str] = frozenset()
+
+    def objection(self, wanted: int) -> str:
+        """Why the cluster cannot be raised to a level now, in one sentence; empty if it can."""
+        return levels.objection(wanted, self._known())
+
+    def known_levels(self) -> set[int | None]:
+        """The levels that the members know; None if a member is not connected."""
+        return set(self._known().values())
+
+    def too_old(self) -> list[str]:
+        """Names of the connected members that do not know the level in use. They get no further entries."""
+        used = self._replica.membership.level.number
+        if not used:
+            return []
+        return sorted(name for name, level in self._known().items() if level is not None and level < used)
+
+    def complaints(self) -> list[str]:
+        """The members that are too old, for the status of the leader."""
+        if not self._replica.is_leader:
+            return []
+        return [self._complaint(name) for name in self.too_old()]
+
+    def log_too_old(self) -> None:
+        """Log each member that is too old, once."""
+        found = frozenset(self.too_old())
+        for name in sorted(found - self._logged):
+            cluster_log.warn(self._complaint(name))
+        self._logged = found
+
+    def _complaint(self, name: str) -> str:
+        since = self._replica.membership.level.since
+        return (
+            f"quorate: member {name} is too old for this cluster and gets no new data: upgrade it to {since} or newer"
+        )
+
+    def _known(self) -> dict[str, int | None]:
+        replica = self._replica
+        found: dict[str, int | None] = {}
+        for number in replica.core.conf_state.members():
+            member = replica.members.member(number)
+            name = member.name if member is not None and member.name not in ("", *found) else f"{number:x}"
+            found[name] = replica.known_level if number == replica.id else replica.network.level_of(number)
+        return found
