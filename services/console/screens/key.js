@@ -47,7 +47,7 @@ export function Key({ name, part, me, changed }) {
     </nav>
     ${problem && !gone && html`<${Notice} problem=${problem} />`}
     ${part === "history"
-      ? html`<${History} name=${name} me=${me} changed=${done} now=${pair?.mod_revision} />`
+      ? html`<${History} name=${name} me=${me} changed=${done} now=${pair?.mod_revision} gone=${gone} />`
       : gone
         ? html`<${Gone} name=${name} me=${me} changed=${done} />`
         : pair
@@ -81,7 +81,7 @@ function Gone({ name, me, changed }) {
   </div>`;
 }
 
-function History({ name, me, changed, now }) {
+function History({ name, me, changed, now, gone }) {
   const { data, problem, reload } = useLoaded((signal) => get(keyPath("history", name, "limit=200"), signal), [name, now]);
   const [chosen, setChosen] = useState(0);
   const [restores, setRestores] = useState();
@@ -100,7 +100,7 @@ function History({ name, me, changed, now }) {
         <td>${t(each.deleted ? "wasDeleted" : each.version === 1 ? "wasCreated" : "wasChanged")}${each.changes > 1 ? html` <span class="faint">${t("withOthers", { n: each.changes - 1 })}</span>` : ""}${cause(each) && html` <span class="faint">${cause(each)}</span>`}</td>
         ${isRecorded && html`<td>${each.time && clock(each.time)}</td>`}${hasUsers && html`<td><${Text} of=${each.user ?? ""} /></td>`}
         <td class="right size">${each.deleted ? "" : size(each.size)}</td>
-        <td class="right">${me.mayWrite(name) && !each.deleted && (at > 0 || now === undefined) &&
+        <td class="right">${me.mayWrite(name) && !each.deleted && (at > 0 || gone) &&
           html`<button type="button" class="quiet" onClick=${() => setRestores(each)}>${t("putBack")}</button>`}</td>
       </tr>`)}</tbody>
     </table></div>
