@@ -11,11 +11,11 @@ LINK := build/typing/quorate
 # Folders, files or ids of tests; all if empty.
 TESTS ?=
 # Number of parallel tests. Most of them wait for processes rather than for the processor.
-JOBS ?= 3
+JOBS ?= 4
 # REPEAT=late runs a test or a seed of chaos once more if it only missed a deadline.
 REPEAT ?=
 REPEATING := $(if $(REPEAT),--repeat-$(REPEAT))
-SUITE = $(BIN)/python -m harness.suite $(REPEATING) --dist loadscope --max-worker-restart 0
+SUITE = $(BIN)/python -m harness.suite $(REPEATING) --dist loadscope --no-loadscope-reorder --max-worker-restart 0
 NOT_NIGHTLY := not thorough and not clients and not containers
 BENCH ?=
 # For chaos: the seed of the first run (random if empty), seconds of faults per run, number of runs, 1, 3 or 5 nodes,
@@ -60,29 +60,29 @@ down: $(INSTALLED) ## stop the nodes of run or cluster
 test: $(DEVELOPED) ## run the quick tests; TESTS=tests/cluster runs these instead, quick or slow
 	$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY)$(if $(TESTS),, and not slow)" $(TESTS)
 
-test-all: etcd test ## run the quick tests, then the slow ones: real clusters, clients, the comparison with etcd
-	$(if $(TESTS),,$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY) and slow")
+test-all: $(DEVELOPED) etcd ## run the slow tests too: real clusters, clients, the comparison with etcd
+	$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY)" $(TESTS)
 
-test-long: etcd ## run the long variants that test-all leaves out
+test-long: $(DEVELOPED) etcd ## run the long variants that test-all leaves out
 	$(SUITE) -n $(JOBS) -m "thorough and not clients" $(TESTS)
 
 retest: $(DEVELOPED) ## run the tests that failed last time, one at a time; fails if none is recorded
 	$(SUITE) --last-failed --last-failed-no-failures none $(TESTS)
 
-clients: etcd ## run the long tests with third-party clients, also under failures; Patroni needs root
+clients: $(DEVELOPED) etcd ## run the long tests with third-party clients, also under failures; Patroni needs root
 	$(SUITE) -o faulthandler_timeout=0 -m clients $(TESTS)
 
-upstream: etcd ## run etcd's own suite `common` against Quorate; TESTS= is a pattern of names; needs Go
+upstream: $(DEVELOPED) etcd ## run etcd's own suite `common` against Quorate; TESTS= is a pattern of names; needs Go
 	$(BIN)/python -m harness.upstream $(if $(TESTS),'$(TESTS)') $(MORE)
 
-kubernetes: etcd ## run a real control plane on three members: moves, kills, an upgrade; needs kubeadm and Kubernetes' servers on PATH
+kubernetes: $(DEVELOPED) etcd ## run a real control plane on three members: moves, kills, an upgrade; needs kubeadm and Kubernetes' servers on PATH
 	$(BIN)/python -m harness.kubernetes $(MORE)
 
 containers: $(DEVELOPED) ## build the image and test the compose files; needs a Docker engine
 	$(SUITE) -o faulthandler_timeout=0 -m containers $(TESTS)
 
-etcd: $(DEVELOPED) ## build the etcd that the tests compare with, once; needs Go
-	@$(BIN)/python -m harness.programs.reference
+etcd: ## build the etcd that the tests compare with, once; needs Go
+	@$(PYTHON) -m harness.programs.reference
 
 chaos: $(DEVELOPED) ## run real clusters under many faults at once and check the clients' histories; SEED=, SECONDS=, RUNS=, NODES=
 	$(CHAOS) --seconds $(SECONDS) --runs $(RUNS)

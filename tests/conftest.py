@@ -11,12 +11,16 @@ os.environ.setdefault("QUORATE_WAL_SEGMENT_BYTES", str(8 << 20))
 pytest_plugins = ["harness.suite.failures", "harness.suite.replay", "harness.suite.skips"]
 
 TESTS = Path(__file__).parent
-# Folders or modules in which many tests start real servers or simulate whole clusters.
+# Folders in which many tests start real servers or simulate whole clusters.
 SLOW = ("client", "cluster", "conformance", "console", "ctl", "discovery", "proxy", "simulation")
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if any(item.path.is_relative_to(TESTS / place) for place in SLOW):
-            item.add_marker(pytest.mark.slow)
+    for item in filter(is_slow, items):
+        item.add_marker(pytest.mark.slow)
+    items.sort(key=is_slow, reverse=True)  # the many short tests come last, so that parallel jobs end together
+
+
+def is_slow(item: pytest.Item) -> bool:
+    return item.path.is_relative_to(TESTS) and item.path.relative_to(TESTS).parts[0] in SLOW
