@@ -36,7 +36,7 @@ def main() -> None:
 
     def leave() -> None:
         run_directory.unlink_from(Path(config.data_dir), config.run_path)
-        run_directory.leave(config.run_path, int(os.environ[RUN_LOCK_VARIABLE]))
+        run_directory.release(config.run_path, int(os.environ[RUN_LOCK_VARIABLE]))
 
     def stopped(number: int, _frame: object) -> None:
         leave()

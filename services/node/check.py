@@ -1,4 +1,4 @@
-"""Tell whether a node is healthy: `python -m quorate.node.check [--wait SECONDS] [URL]`.
+"""Check whether a node is healthy: `python -m quorate.node.check [--wait SECONDS] [URL]`.
 
 Asks /health of the client URL (default http://127.0.0.1:2379), prints the answer, and exits 0 when it is healthy.
 Container images have no curl; this needs nothing but Python's standard library.

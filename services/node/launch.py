@@ -44,7 +44,7 @@ def main() -> None:
     """Start a node with the arguments and the environment of this process; does not return."""
     end_on_signals()
     if sys.argv[1:2] and sys.argv[1] in PROXIES:
-        succession.become(succession.python("quorate.proxy", *sys.argv[1:]), os.environ)
+        succession.exec_python(succession.python("quorate.proxy", *sys.argv[1:]), os.environ)
     if sys.argv[1:2] == ["supervisorctl"]:
         control.main(sys.argv[2:], SUPERVISOR_FILE)
         sys.exit(0)
@@ -58,7 +58,7 @@ def main() -> None:
         preparation.own_directories(config)
         if etcd_data.restored_cluster(config) is not None:
             adoption = succession.python("quorate.ctl.files.adoption", config.data_dir, *sys.orig_argv)
-            succession.become(adoption, os.environ)
+            succession.exec_python(adoption, os.environ)
         preparation.prepare_data_directory(config)
         config, lock = preparation.prepare_run_directory(config)
         try:
@@ -69,14 +69,14 @@ def main() -> None:
                 raise OperatorError(f"there is no file {_supervisor_file(os.environ)} ({SUPERVISOR_FILE_VARIABLE})")
         except OperatorError:
             run_directory.unlink_from(Path(config.data_dir), config.run_path)
-            run_directory.leave(config.run_path, lock)
+            run_directory.release(config.run_path, lock)
             raise
     except OperatorError as error:
-        _refuse(str(error))
-    _become_supervisor(config, lock)
+        _fail(str(error))
+    _start_supervisor(config, lock)
 
 
-def _refuse(sentence: str) -> NoReturn:
+def _fail(sentence: str) -> NoReturn:
     logs.named().fatal(sentence)
     sys.stderr.write(f"quorate: {sentence}\n")
     sys.exit(EXIT_ERROR)
@@ -86,16 +86,16 @@ def _command_line(arguments: list[str]) -> flags.CommandLine:
     try:
         line = flags.parse_arguments(AS_FLAGS.get(" ".join(arguments), arguments))
     except flags.HelpRequested:
-        _say(usage.help_text())
+        _print_and_exit(usage.help_text())
     except flags.UsageError as error:
         sys.stderr.write(f"{error}\n{usage.USAGE}")
         sys.exit(EXIT_USAGE)
     if line.positional is None and flags.read_text("version", line.values.get("version", "false")):
-        _say(usage.version_text(release()))
+        _print_and_exit(usage.version_text(release()))
     return line
 
 
-def _say(text: str) -> NoReturn:
+def _print_and_exit(text: str) -> NoReturn:
     """Print and exit. Ignore a closed pipe, as other programs do (`quorate --help | head`)."""
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     print(text, flush=True)
@@ -121,7 +121,7 @@ def _settings(line: flags.CommandLine) -> Config:
     try:
         logs.start(config, "node")
     except OSError as error:
-        _refuse(logs.unwritable(error.filename, error))
+        _fail(logs.unwritable(error.filename, error))
     log.info("starting", args=flags.shown_arguments(sys.argv), version=release())
     log.info("starting an etcd server", **flags.in_force(config))
     for note in found.notes:
@@ -133,7 +133,7 @@ def _settings(line: flags.CommandLine) -> Config:
     return config
 
 
-def _become_supervisor(config: Config, lock: int) -> NoReturn:
+def _start_supervisor(config: Config, lock: int) -> NoReturn:
     rendered = config.run_path / RENDERED_FILE
     configuration.render(config, rendered)
     environment = os.environ | {
@@ -146,7 +146,7 @@ def _become_supervisor(config: Config, lock: int) -> NoReturn:
     if not has_temporary_directory():  # SQLite needs one to sort and rebuild
         environment["TMPDIR"] = config.run_dir
     if config.discovery or config.discovery_endpoints or config.discovery_srv:
-        succession.become(succession.python("quorate.discovery"), environment)
+        succession.exec_python(succession.python("quorate.discovery"), environment)
     exec_supervisor(environment)
 
 
@@ -160,14 +160,14 @@ def resume(config: Config) -> NoReturn:
         try:
             config, lock = preparation.prepare_run_directory(replace(config, run_dir=""))
         except OperatorError as error:
-            _refuse(str(error))
-    _become_supervisor(config, lock)
+            _fail(str(error))
+    _start_supervisor(config, lock)
 
 
 def exec_supervisor(environment: dict[str, str]) -> NoReturn:
     """Replace this process by the supervisor of the node whose settings the environment names."""
     title = json.loads(environment.get(TITLE_VARIABLE, "[]"))
-    succession.become(
+    succession.exec_python(
         succession.python("quorate.node.supervise", str(_supervisor_file(environment)), *title), environment
     )
 

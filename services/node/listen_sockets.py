@@ -55,7 +55,7 @@ def bind_unix(url: str) -> socket.socket:
     path = Path(unix_path(url))
     with contextlib.ExitStack() as on_failure:
         one = on_failure.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
-        if path.is_socket() and not _answers(path):
+        if path.is_socket() and not _is_listening(path):
             path.unlink()
         one.bind(str(path))
         if umask := os.environ.get(UMASK_VARIABLE):
@@ -65,7 +65,7 @@ def bind_unix(url: str) -> socket.socket:
     return one
 
 
-def _answers(path: Path) -> bool:
+def _is_listening(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
         return probe.connect_ex(str(path)) in (0, errno.EAGAIN)
 

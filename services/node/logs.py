@@ -211,26 +211,26 @@ class SharedFile(WatchedFileHandler):
         self._age_days_max = age_days_max
         self._compress = compress
         self._timezone = None if local_time else UTC
-        self._failed = self._told = False
+        self._has_failed = self._is_reported = False
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._failed = False
+        self._has_failed = False
         try:
             if self._bytes_max and self.stream and self.stream.tell() >= self._bytes_max:
                 self._rotate()
             super().emit(record)
         except OSError:  # opening the file failed; `emit` already handles a failed write
             self.handleError(record)
-        self._told = self._told and self._failed
+        self._is_reported = self._is_reported and self._has_failed
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
         error = sys.exception()
         if not isinstance(error, OSError):
             super().handleError(record)
             return
-        self._failed = True
-        if not self._told:
-            self._told = True
+        self._has_failed = True
+        if not self._is_reported:
+            self._is_reported = True
             with contextlib.suppress(OSError):
                 sys.stderr.write(f"quorate: {unwritable(self.baseFilename, error)}\n")
                 sys.stderr.flush()

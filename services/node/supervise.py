@@ -95,7 +95,7 @@ class WakingPoller:
                 os.read(self._wake, 4096)
         if self._relay is not None and self._relay.fileno() in readable:
             readable.remove(self._relay.fileno())
-            self._relay.pass_on()
+            self._relay.forward()
         return readable, writable
 
 
@@ -124,7 +124,7 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
         events.subscribe(events.ProcessLogEvent, self._forward)
         events.subscribe(events.ProcessStateExitedEvent, self._exited)
         events.subscribe(events.ProcessStateBackoffEvent, self._exited)
-        events.subscribe(events.ProcessStateFatalEvent, self._given_up)
+        events.subscribe(events.ProcessStateFatalEvent, self._gave_up)
         accept_signals()
         self.handle_signal()
         for group in sorted(self.process_groups.values()):
@@ -173,7 +173,7 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
 
     def _write(self, data: bytes) -> None:
         for outlet in self._outlets:
-            outlet.pass_on(data)
+            outlet.write_lines(data)
 
     def _exited(self, event: Any) -> None:
         if rest := self._unfinished.pop(getattr(event, "pid", 0), b""):
@@ -185,7 +185,7 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
             name = event.process.config.name
             self._log.warn("service ended; starting it again", service=name, ending=self._ending)
 
-    def _given_up(self, event: Any) -> None:
+    def _gave_up(self, event: Any) -> None:
         if self.options.mood == SupervisorStates.RUNNING:
             self._end(f"service {event.process.config.name} does not stay up")
 
@@ -209,7 +209,7 @@ def _share_board(options: Any) -> Watchdog | None:
 def main() -> None:
     """Run the node whose settings the environment names. The arguments are supervisor's file, and a title if any."""
     if sys.argv[2:]:
-        succession.show_as(sys.argv[2:])
+        succession.set_title(sys.argv[2:])
     os.environ[SUPERVISOR_PID_VARIABLE] = str(os.getpid())
     config = SimpleNamespace(**json.loads(Path(os.environ[CONFIG_VARIABLE]).read_bytes()))
     run_path = Path(config.run_dir)
@@ -220,7 +220,7 @@ def main() -> None:
         node = _run(config, run_path, lock, outlets)
     finally:
         run_directory.unlink_from(Path(config.data_dir), run_path)
-        run_directory.leave(run_path, lock)
+        run_directory.release(run_path, lock)
     if node.sentence is not None:
         outlets[ERROR_OUTPUT].write(f"quorate: {node.sentence}\n")
     else:
@@ -263,7 +263,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         os.close(lock)
         launch.resume(Config(**vars(config)))
     if options.mood == SupervisorStates.RESTARTING:
-        succession.become(sys.orig_argv, os.environ)  # itself again, as `supervisorctl reload` asks
+        succession.exec_python(sys.orig_argv, os.environ)  # itself again, as `supervisorctl reload` asks
     return node
 
 

@@ -12,7 +12,7 @@ from quorate.node import logs
 from quorate.node.clock import Clock
 from quorate.node.disk import quarantine
 from quorate.node.logs import Log
-from quorate.node.problem_log import Lasting
+from quorate.node.problem_log import ProblemLog
 from quorate.node.process import board, lifecycle, memory
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
@@ -101,18 +101,18 @@ def serve(config: Config, *, is_anew: bool) -> Path | None:
 
 def opened(config: Config, clock: Clock, log: Log) -> State:
     """Open the state. While the disk has no room for the files that SQLite creates beside the database, retry."""
-    full_disk = Lasting(log, "")
+    full_disk = ProblemLog(log, "")
     while True:
         now = clock.monotonic()
         try:
             with room_for(config.database_path):
                 state = State.open(config, now)
         except DiskFull as finding:
-            full_disk.found(now, str(finding))
+            full_disk.report(now, str(finding))
             board.beat()
             system.clock.sleep(FULL_DISK_SECONDS)
             continue
-        if full_disk.is_on:
+        if full_disk.is_active:
             log.warn("there is room to open the database")
         return state
 

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.node.logs import Log
-from quorate.node.problem_log import Lasting
+from quorate.node.problem_log import ProblemLog
 from quorate.storage.db.database import PENDING_BYTES_MAX, DiskFull
 from quorate.storage.machine.state import State
 from quorate.storage.reports import Publisher
@@ -35,7 +35,7 @@ class Commits:
         self._state = state
         self._publisher = publisher
         self._refuse = refuse
-        self._full_disk = Lasting(log, "there is room for the database again")
+        self._full_disk = ProblemLog(log, "there is room for the database again")
         self._checkpointed = state.now
 
     @property
@@ -56,7 +56,7 @@ class Commits:
         commits = database.commits
         if self.dirty_since and (len(database.pending) >= COMMIT_ROWS or now - self.dirty_since > COMMIT_SECONDS_MAX):
             self.maybe_commit()
-        if self._full_disk.is_on:
+        if self._full_disk.is_active:
             self._full_disk.tick(now)
             if not self.dirty_since and now >= self.again_at:
                 self._state.space.on_disk_usable()  # no pending row is left to test the disk: the next change does
@@ -89,14 +89,14 @@ class Commits:
         self._publisher.committed()
         if self.dirty_since:
             self._state.space.on_disk_usable()
-            if self._full_disk.is_on:
-                self._full_disk.better(self._state.now)
+            if self._full_disk.is_active:
+                self._full_disk.report_success(self._state.now)
         self.dirty_since = 0.0
         return True
 
     def bear_full_disk(self, finding: DiskFull) -> None:
         """Refuse the waiting requests that need disk space. Applied changes stay in memory and in the log."""
-        self._full_disk.found(self._state.now, str(finding))
+        self._full_disk.report(self._state.now, str(finding))
         self._state.space.on_disk_full()
         self._refuse()
         self.again_at = self._state.now + DISK_FULL_SECONDS

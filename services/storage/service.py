@@ -186,7 +186,7 @@ class Service:
             raise self.reads.damage
         if self._scrub.is_over and not self._is_known_whole and self._is_rebuilt:
             self._is_known_whole = True
-            quarantine.note_whole(self.state.database.path.parent)
+            quarantine.mark_replaced(self.state.database.path.parent)
         if self.applier.data_checks or self.applier.data_reports:
             self.proposer.begin_checks(*self.applier.drain_checks(), self.readers)
         if self.images.again_at <= now:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.node.logs import Log
-from quorate.node.problem_log import Lasting
+from quorate.node.problem_log import ProblemLog
 from quorate.storage.db import snapshot
 from quorate.storage.machine.state import State
 from quorate.storage.reads.readers import Readers
@@ -33,7 +33,7 @@ class ImageOrders:
         self._readers = readers
         self._consensus = consensus
         self._log = log
-        self._full_disk = Lasting(log, "images for other members can be written again")
+        self._full_disk = ProblemLog(log, "images for other members can be written again")
         self._is_taking = False
         self._failure = ""  # the error of the last failed image
         snapshot.drop_drafts(state.database.path)
@@ -67,9 +67,9 @@ class ImageOrders:
     def _taken(self, body: bytes) -> None:
         self._is_taking = False
         if body:
-            self._full_disk.better(self._state.now)
+            self._full_disk.report_success(self._state.now)
             self._consensus.send(Kind.IMAGE_TAKEN, body)
         else:
             now = self._state.now
-            self._full_disk.found(now, "cannot write an image for another member", error=self._failure)
+            self._full_disk.report(now, "cannot write an image for another member", error=self._failure)
             self.again_at = now + RETRY_SECONDS

@@ -523,7 +523,7 @@ def test_sockets_are_in_the_data_directory_if_nothing_else_is_writable(
     assert config.run_path == tmp_path / "data" / ".run"
     preparation.prepare_data_directory(config)
     config, lock = preparation.prepare_run_directory(config)
-    run_directory.leave(config.run_path, lock)
+    run_directory.release(config.run_path, lock)
     assert not config.run_path.exists()
 
 

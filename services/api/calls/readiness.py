@@ -57,4 +57,4 @@ async def wait_joined(ring: Ring, timeout_s: float = inf) -> None:
                 ring.add(ring.reads, Op.PERMISSION, bytes((Need.ADMIN,)), done, identity=NODE)  # reads no key
         with suppress(TimeoutError):
             await asyncio.wait_for(answered.wait(), START_CHECK_S if now - began < START_S else CHECK_S)
-    board.note_joined()
+    board.mark_joined()

@@ -47,7 +47,7 @@ class ThisNode:
 
     def hangs(self) -> list[str]:
         """A sentence for each other process of the node that hangs."""
-        return [board.complaint(program) for program in self._ring.hung]
+        return [board.hang_message(program) for program in self._ring.hung]
 
     async def status(self) -> rpc_pb2.StatusResponse:
         """Maintenance.Status of this member; raises CallFailed."""

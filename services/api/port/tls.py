@@ -199,7 +199,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
             self._timer = None
 
     def _log_rejection(self, cause: str) -> None:
-        self._port.refusals.tell(self._address, cause)
+        self._port.refusals.report(self._address, cause)
 
     @property
     def _address(self) -> str:

@@ -93,7 +93,7 @@ class Maintenance:
         is_open = self._ring.storage.opened and not self._callers.state.enabled
         if "storage" in hung and not is_open and context.identity != NODE:
             # Only storage can check the permission.
-            done(EtcdError.of(errors.Code.UNAVAILABLE, board.complaint("storage")), b"")
+            done(EtcdError.of(errors.Code.UNAVAILABLE, board.hang_message("storage")), b"")
             return
         shares: list[bytes] = []
         is_over = False
@@ -133,6 +133,6 @@ class Maintenance:
         status = StatusResponse(version=self._version)
         for share in shares:
             status.MergeFromString(share)
-        status.errors.extend(map(board.complaint, self._ring.hung))
+        status.errors.extend(map(board.hang_message, self._ring.hung))
         status.downgradeInfo.SetInParent()  # always sent since etcd 3.6; Go clients read its fields
         return status.SerializeToString()

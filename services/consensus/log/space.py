@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from quorate.consensus.log.wal import ENTRY_BYTES, Wal
 from quorate.node import logs
-from quorate.node.problem_log import Lasting
+from quorate.node.problem_log import ProblemLog
 
 log = logs.named("raft")
 
@@ -21,7 +21,7 @@ class Room:
         self._wal = wal
         self._left_bytes: int | None = None  # None while the disk has room for further segments
         self._was_short = False  # entries were rejected since the disk had room last
-        self._full_disk = Lasting(log, "there is room for the log again")
+        self._full_disk = ProblemLog(log, "there is room for the log again")
 
     def refresh(self, now: float) -> None:
         """Read the free space from the log."""
@@ -32,14 +32,14 @@ class Room:
         self._was_short = self._was_short and reason is not None
         self.has_room = has_room and not self._was_short
         if not self.has_room:
-            self._full_disk.found(
+            self._full_disk.report(
                 now,
                 "no room for a further log segment; writes are refused",
                 directory=str(wal.directory),
                 error=reason.strerror if reason is not None else None,
             )
-        elif self._full_disk.is_on:
-            self._full_disk.better(now)
+        elif self._full_disk.is_active:
+            self._full_disk.report_success(now)
 
     @property
     def is_tight(self) -> bool:

@@ -136,7 +136,7 @@ class PeerPort:
             text = f"{reason}\n".encode() if reason else b""
             connection.sendall(pack_response(status, text, "text/plain; charset=utf-8", membership.cluster_id))
             if status is not HTTPStatus.SWITCHING_PROTOCOLS:
-                self._refusals.tell(address, f"member {hello.from_id:x}: {reason}")
+                self._refusals.report(address, f"member {hello.from_id:x}: {reason}")
                 connection.close()
                 return
             tune(connection, self._settings.silence_ms)
@@ -148,7 +148,7 @@ class PeerPort:
             connection.close()
         except (OSError, BadRequest, PeerRefused) as error:
             connection.close()
-            self._refusals.tell(address, explain(error))
+            self._refusals.report(address, explain(error))
         finally:
             self._answering.release()
 

@@ -61,7 +61,7 @@ def main() -> None:
         with suppress(OSError):
             if os.path.isdir(descriptor):  # noqa: PTH112 - a descriptor
                 os.close(descriptor)  # the launcher's locks, which moved with the original
-    succession.become(sys.argv[2:], os.environ)
+    succession.exec_python(sys.argv[2:], os.environ)
 
 
 if __name__ == "__main__":

@@ -80,7 +80,7 @@ def _owned(config: Config) -> ExitStack:
     is_logged = False
     while True:
         try:
-            return ownership.take(config, create=False)
+            return ownership.acquire(config, create=False)
         except ownership.InUse:
             if not is_logged:
                 is_logged = True
@@ -95,8 +95,8 @@ def _own(run: Path, config: Config, locks: ExitStack) -> None:
     node can start either.
     """
     with suppress(OSError):
-        lock = run_directory.take(run, lambda _found: None, lambda: _log_waiting(config))
-        locks.callback(run_directory.leave, run, lock)
+        lock = run_directory.acquire(run, lambda _found: None, lambda: _log_waiting(config))
+        locks.callback(run_directory.release, run, lock)
         if os.geteuid() == 0:  # if root is killed here, the member's own user can still start a node
             owner = Path(config.data_dir).stat()
             for place in (run, lock):

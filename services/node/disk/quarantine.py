@@ -3,8 +3,8 @@
 A quarantine is a directory beside the files, on the same file system, so that moving is a rename. Each move creates a
 *place* in it, a directory named after the time. Places are deleted in two cases only:
 
-- The member was whole after the move (`note_whole`), so its data has been replaced. The newest few of these places are
-  kept.
+- The member was whole after the move (`mark_replaced`), so its data has been replaced. The newest few of these
+  places are kept.
 - The member was damaged several times before it was whole again. The first of these places holds the data from before
   the first damage and is always kept, and so are the newest few.
 """
@@ -42,7 +42,7 @@ def move_aside(directory: Path, paths: Iterable[Path]) -> Path:
     return place
 
 
-def note_whole(directory: Path) -> None:
+def mark_replaced(directory: Path) -> None:
     """Record that everything in the quarantine of `directory` has been replaced: the member has all its data again."""
     quarantine = directory / NAME
     places = _places(quarantine)
@@ -64,8 +64,8 @@ def _remove(path: Path) -> None:
 def _outdated(quarantine: Path) -> list[Path]:
     places = _places(quarantine)
     replaced_until = _replaced_until(quarantine)
-    first_of_trouble = next((place for place in places if place.name > replaced_until), None)
-    return [place for place in places[:-KEPT_MAX] if place != first_of_trouble]
+    first_unreplaced = next((place for place in places if place.name > replaced_until), None)
+    return [place for place in places[:-KEPT_MAX] if place != first_unreplaced]
 
 
 def _places(quarantine: Path) -> list[Path]:

@@ -15,7 +15,6 @@ from typing import Final
 WAITING_BYTES_MAX: Final = 1024 * 1024
 PIECE_BYTES: Final = select.PIPE_BUF  # a write of this size never blocks once `poll` reports room
 POLL_S: Final = 0.02
-DROPPED: Final = b'{"level":"warn","msg":"nobody read the log for a while; lines were dropped","lines":%d}\n'
 
 
 class Outlet:
@@ -34,7 +33,7 @@ class Outlet:
         """Whether some output has not been written yet."""
         return bool(self._waiting)
 
-    def pass_on(self, lines: bytes) -> None:
+    def write_lines(self, lines: bytes) -> None:
         """Write whole lines now or later. If the buffer is full, drop and count them."""
         if len(self._waiting) + len(lines) > self._waiting_bytes_max:
             self.dropped_lines += lines.count(b"\n")
@@ -45,11 +44,11 @@ class Outlet:
 
     def write(self, text: str) -> None:
         """Write one text; `logging.StreamHandler` calls this."""
-        self.pass_on(text.encode(errors="backslashreplace"))
+        self.write_lines(text.encode(errors="backslashreplace"))
 
     def flush(self) -> None:
         """Write as much as the pipe accepts."""
-        while self._waiting and self._has_room():
+        while self._waiting and self._is_writable():
             try:
                 written = os.write(self._number, self._waiting[:PIECE_BYTES])
             except OSError:  # the reader has closed the pipe, which must not end the node
@@ -70,7 +69,7 @@ class Outlet:
             time.sleep(POLL_S)
             self.flush()
 
-    def _has_room(self) -> bool:
+    def _is_writable(self) -> bool:
         with contextlib.suppress(OSError):
             return bool(self._poll.poll(0))
         return True

@@ -34,7 +34,7 @@ class InUse(Exception):
         super().__init__(f"another node is running with {directory} ({flag})")
 
 
-def take(config: Config, *, create: bool) -> ExitStack:
+def acquire(config: Config, *, create: bool) -> ExitStack:
     """Lock the member's directories until the result is closed or the process ends. The locks survive `exec`.
 
     A missing directory is created if `create` is true, and skipped otherwise. Raises InUse before anything in the other

@@ -45,7 +45,7 @@ def own_directories(config: Config) -> None:
     while True:
         try:
             etcd_data.complete_adoption(Path(config.data_dir))
-            ownership.take(config, create=True)  # never closed: the kernel releases the locks
+            ownership.acquire(config, create=True)  # never closed: the kernel releases the locks
         except ownership.InUse as refusal:
             if time.monotonic() >= ends_at:
                 raise OperatorError(str(refusal)) from None
@@ -177,7 +177,7 @@ def prepare_run_directory(config: Config) -> tuple[Config, int]:
                 raise
             config = replace(config, run_dir=str(config.run_path.with_name(run_name(os.urandom(6).hex()))))
             lock = _lock_run_directory(config.run_path)
-    except run_directory.Taken:
+    except run_directory.Locked:
         raise OperatorError(f"another node is running with {config.data_dir} (--data-dir)") from None
     os.set_inheritable(lock, True)
     run_directory.link_from(Path(config.data_dir), config.run_path)
@@ -198,7 +198,7 @@ def _lock_run_directory(path: Path) -> int:
             raise OperatorError(f"{path} (--run-dir) is open to other users; its mode has to be 0700")
 
     try:
-        lock = run_directory.take(path, check)
+        lock = run_directory.acquire(path, check)
         run_directory.clear(path)
     except OSError as error:
         raise OperatorError(f"cannot use {path} (--run-dir): {_reason(error)}") from None

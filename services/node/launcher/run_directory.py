@@ -28,15 +28,15 @@ _OURS: Final = re.compile(
 )
 
 
-class Taken(Exception):
+class Locked(Exception):
     """Another process owns the directory."""
 
 
-def take(path: Path, check: Callable[[os.stat_result], None], waits: Callable[[], None] | None = None) -> int:
+def acquire(path: Path, check: Callable[[os.stat_result], None], on_wait: Callable[[], None] | None = None) -> int:
     """Create the directory if necessary and lock it. Closing the returned descriptor releases it.
 
-    `check` gets the directory's status before anything in it is changed, and may raise. Taken if another process owns
-    it, unless `waits` is given, which is called once before waiting for the lock. OSError if the directory cannot be
+    `check` gets the directory's status before anything in it is changed, and may raise. Locked if another process owns
+    it, unless `on_wait` is given, which is called once before waiting for the lock. OSError if the directory cannot be
     used. A link made by another user is not followed: in a directory that all users can write, it could point to any
     file of ours.
     """
@@ -52,7 +52,7 @@ def take(path: Path, check: Callable[[os.stat_result], None], waits: Callable[[]
                 raise PermissionError(errno.EACCES, "is a link that belongs to another user")
             lock = os.open(path / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
             try:
-                _lock(lock, waits)
+                _lock(lock, on_wait)
                 if is_owned(path, lock):
                     return lock
             except BaseException:
@@ -61,9 +61,9 @@ def take(path: Path, check: Callable[[os.stat_result], None], waits: Callable[[]
             os.close(lock)
 
 
-def leave(path: Path, lock: int) -> None:
+def release(path: Path, lock: int) -> None:
     """Remove a node's files from the directory, and the directory itself if its name is derived; then release it.
-    `take` returned the descriptor, which is closed. Files that cannot be removed stay.
+    `acquire` returned the descriptor, which is closed. Files that cannot be removed stay.
     """
     with contextlib.suppress(OSError):
         if is_owned(path, lock):
@@ -74,7 +74,7 @@ def leave(path: Path, lock: int) -> None:
     os.close(lock)
 
 
-def leave_abandoned(path: Path) -> None:
+def remove_abandoned(path: Path) -> None:
     """Remove the files of a killed node from another derived directory. Does nothing if the directory has an owner."""
 
     def check(found: os.stat_result) -> None:
@@ -82,8 +82,8 @@ def leave_abandoned(path: Path) -> None:
             raise PermissionError(path)
 
     if is_derived(path) and path.is_dir():
-        with contextlib.suppress(OSError, Taken):
-            leave(path, take(path, check))
+        with contextlib.suppress(OSError, Locked):
+            release(path, acquire(path, check))
 
 
 def is_derived(path: Path) -> bool:
@@ -117,7 +117,7 @@ def link_from(data_dir: Path, path: Path) -> None:
     with contextlib.suppress(OSError):  # some volumes have no links
         if link.is_symlink():
             if (before := link.readlink()) != path:
-                leave_abandoned(before)
+                remove_abandoned(before)
             link.unlink()
         link.symlink_to(path)
 
@@ -141,13 +141,13 @@ def clear(path: Path) -> None:
             Path(entry).unlink(missing_ok=True)
 
 
-def _lock(lock: int, waits: Callable[[], None] | None) -> None:
+def _lock(lock: int, on_wait: Callable[[], None] | None) -> None:
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        if waits is None:
-            raise Taken from None
-        waits()
+        if on_wait is None:
+            raise Locked from None
+        on_wait()
         fcntl.flock(lock, fcntl.LOCK_EX)
 
 

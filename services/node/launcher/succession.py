@@ -24,14 +24,14 @@ def python(module: str, *arguments: str) -> list[str]:
     return [sys.executable, "-P", "-m", module, *arguments]
 
 
-def become(command: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
+def exec_python(command: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
     """Replace this process by a Python program, which has to call `end_on_signals` or `accept_signals`."""
     sys.stdout.flush()
     signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     os.execve(sys.executable, list(command), environment)  # noqa: S606 - no shell
 
 
-def show_as(words: Sequence[str]) -> None:
+def set_title(words: Sequence[str]) -> None:
     """Show this command line to `ps`, `pgrep` and `pidof`, if the system allows it. It must fit into the real one."""
     with contextlib.suppress(OSError):
         Path("/proc/self/comm").write_text(words[0])

@@ -111,14 +111,14 @@ class Watchdog:
             watched = self._watched.get(program)
             if watched is None or watched.pid != pid:
                 watched = self._watched[program] = Watched(pid)
-                self._board.take_beat(slot)  # possibly the last one of its predecessor
+                self._board.consume_beat(slot)  # possibly the last one of its predecessor
             elif pid:
                 self._measure(watched, slot, step_s)
                 self._judge(watched, program)
             self._board.mark(slot, is_hung=watched.is_hung)
 
     def _measure(self, watched: Watched, slot: int, step_s: float) -> None:
-        if self._board.take_beat(slot):
+        if self._board.consume_beat(slot):
             watched.has_beaten, watched.silent_s, watched.still_s = True, 0.0, 0.0
             return
         watched.silent_s += step_s

@@ -19,7 +19,7 @@ from typing import Final
 from quorate.node.places import BOARD_VARIABLE
 
 NAME: Final = "quorate-board"
-HANGS: Final = "does not respond"  # the end of a complaint
+HANGS: Final = "does not respond"  # the end of `hang_message`
 BYTES: Final = 4096
 API_WORKERS_MAX: Final = 64
 # The programs of supervisord.conf. The position of a name is its slot.
@@ -40,7 +40,7 @@ class Board:
         self.pids = memoryview(self.page)[_PIDS_AT:_STARTS_AT].cast("i")
         self.starts = memoryview(self.page)[_STARTS_AT:].cast("i")
 
-    def take_beat(self, slot: int) -> bool:
+    def consume_beat(self, slot: int) -> bool:
         """Whether the service has beaten since the last call."""
         if self.page[slot] != _BEATING:
             return False
@@ -104,7 +104,7 @@ def starts() -> dict[str, int]:
     return {program: _board.starts[slot] for slot, program in enumerate(PROGRAMS) if _board.starts[slot]}
 
 
-def complaint(program: str) -> str:
+def hang_message(program: str) -> str:
     """The sentence about a hanging program, for the status and the probes."""
     return f"quorate: the {program} process {HANGS}"
 
@@ -114,5 +114,5 @@ def has_joined() -> bool:
     return bool(_board.page[_JOINED_AT])
 
 
-def note_joined() -> None:
+def mark_joined() -> None:
     _board.page[_JOINED_AT] = 1

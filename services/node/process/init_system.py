@@ -29,7 +29,7 @@ def notify(address: str, state: str) -> None:
 
 
 class Relay:
-    """The socket for reports of the services, non-blocking. Call `pass_on` when it is readable."""
+    """The socket for reports of the services, non-blocking. Call `forward` when it is readable."""
 
     def __init__(self, init_address: str, path: Path) -> None:
         self._init_address = init_address
@@ -40,7 +40,7 @@ class Relay:
     def fileno(self) -> int:
         return self._socket.fileno()
 
-    def pass_on(self) -> None:
+    def forward(self) -> None:
         """Forward all messages to the init system. A failure is only logged, because the node works without it."""
         with contextlib.suppress(BlockingIOError):
             while True:

@@ -75,22 +75,22 @@ def run(service: str, main: Main) -> None:
         log.error(str(reason))
         sys.exit(EXIT_BUG)
     except Exception as error:  # log any exception before the process ends
-        if (sentence := operator_sentence(error)) is None:
+        if (sentence := operator_message(error)) is None:
             log.panic(f"{service} failed", error)
             sys.exit(EXIT_BUG)
         log.fatal(sentence)
-        leave_sentence(config.run_path, sentence)
+        write_fatal_file(config.run_path, sentence)
         sys.exit(EXIT_OPERATOR_ERROR)
     log.info(f"closed {service}")
     sys.exit(0)
 
 
-def operator_sentence(error: BaseException) -> str | None:
+def operator_message(error: BaseException) -> str | None:
     """The sentence of an OperatorError, also of one in a task group; None for any other error, our own bug."""
     if isinstance(error, OperatorError):
         return str(error)
     if isinstance(error, BaseExceptionGroup):
-        sentences = filter(None, map(operator_sentence, error.exceptions))
+        sentences = filter(None, map(operator_message, error.exceptions))
         return next(sentences, None)
     return None
 
@@ -102,16 +102,16 @@ def on_stop(callback: Callable[[], None]) -> None:
     `stop_event`.
     """
 
-    def asked(number: int, _frame: object) -> None:
-        def tell() -> None:
+    def handle(number: int, _frame: object) -> None:
+        def log_signal() -> None:
             logs.named().info("received signal; shutting down", signal=signal.Signals(number).name)
 
         # In a thread: the signal may interrupt a log call, and the stream's lock cannot be taken twice.
-        threading.Thread(target=tell).start()
+        threading.Thread(target=log_signal).start()
         callback()
 
-    signal.signal(signal.SIGTERM, asked)
-    signal.signal(signal.SIGINT, asked)
+    signal.signal(signal.SIGTERM, handle)
+    signal.signal(signal.SIGINT, handle)
 
 
 def worker_number() -> int:
@@ -126,12 +126,12 @@ def stop_event() -> asyncio.Event:
     loop = asyncio.get_running_loop()
     event = asyncio.Event()
 
-    def asked(number: int) -> None:
+    def handle(number: int) -> None:
         logs.named().info("received signal; shutting down", signal=signal.Signals(number).name)
         event.set()
 
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, asked, number)
+        loop.add_signal_handler(number, handle, number)
     return event
 
 
@@ -152,7 +152,7 @@ def ready_to_serve(config: Config) -> None:
         log.info("successfully notified init daemon")
 
 
-def leave_sentence(run_path: Path, sentence: str) -> None:
+def write_fatal_file(run_path: Path, sentence: str) -> None:
     """Write the reason why the node has to stop, for the supervisor. The first reason is kept; later ones are
     consequences.
     """

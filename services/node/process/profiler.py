@@ -22,7 +22,7 @@ from typing import Final
 
 INTERVAL_S: Final = 0.01
 SECONDS_MAX: Final = 60.0
-QUESTION_S: Final = 5.0  # for receiving a request and for sending the answer
+REQUEST_S: Final = 5.0  # for receiving a request and for sending the answer
 STACK_BYTES: Final = 256 * 1024  # of the thread: the default is 8 MiB, which --memory-mlock would lock
 PLACES_MAX: Final = 200  # frames of a stack
 _PAGE_BYTES: Final = resource.getpagesize()
@@ -46,19 +46,19 @@ def serve(run_path: Path, service: str, worker: int) -> None:
         return
     before = threading.stack_size(STACK_BYTES)
     try:
-        threading.Thread(target=_answer_all, args=(listener,), name="profiler", daemon=True).start()
+        threading.Thread(target=_serve_forever, args=(listener,), name="profiler", daemon=True).start()
     finally:
         threading.stack_size(before)
 
 
-def _answer_all(listener: socket.socket) -> None:
+def _serve_forever(listener: socket.socket) -> None:
     while True:
         with contextlib.suppress(OSError, ValueError):
-            asker, _ = listener.accept()
-            with asker:
-                asker.settimeout(QUESTION_S)
-                question = asker.recv(64).decode()
-                asker.sendall(_load() if question == "load\n" else _folded(record(float(question))))
+            client, _ = listener.accept()
+            with client:
+                client.settimeout(REQUEST_S)
+                request = client.recv(64).decode()
+                client.sendall(_load() if request == "load\n" else _folded(record(float(request))))
 
 
 def _load() -> bytes:

@@ -21,7 +21,7 @@ log = logs.named("tls")
 
 WARN_BEFORE: Final = timedelta(days=30)
 WARN_FRACTION: Final = 3  # warn in the last third of a short certificate's life
-LOOK_EVERY_S: Final = 24 * 3600.0
+CHECK_EVERY_S: Final = 24 * 3600.0
 
 
 class Expiry(Collector):
@@ -72,7 +72,7 @@ class Expiry(Collector):
         """Check now and once a day, until cancelled."""
         while True:
             self.warn()
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(CHECK_EVERY_S)
 
 
 def _read(path: str) -> x509.Certificate | None:

@@ -15,7 +15,7 @@ NOT_TLS: Final = "tls: first record does not look like a TLS handshake"
 HANDSHAKE_TIMEOUT: Final = "tls: handshake timeout"
 CLOSED: Final = "EOF"
 
-TELL_EVERY_S: Final = 10.0  # between two lines of one cause; refusals in between are counted
+LOG_EVERY_S: Final = 10.0  # between two lines of one cause; refusals in between are counted
 CAUSES_MAX: Final = 100  # causes remembered at a time; a text may hold a value from the client, such as a serial number
 
 _VERIFICATION: Final = {  # OpenSSL's verify codes
@@ -59,7 +59,7 @@ def explain(error: BaseException) -> str:
 
 
 @dataclass(slots=True)
-class _Told:
+class _Logged:
     at: float
     suppressed: int = 0
 
@@ -71,19 +71,19 @@ class Refusals:
         self._log = log
         self._message = message
         self._now = now
-        self._told: dict[str, _Told] = {}
+        self._logged: dict[str, _Logged] = {}
 
-    def tell(self, address: str, cause: str) -> None:
+    def report(self, address: str, cause: str) -> None:
         """Log a refused connection, unless a line with the same cause was logged recently."""
         now = self._now()
-        told = self._told.get(cause)
-        if told is not None and now - told.at < TELL_EVERY_S:
-            told.suppressed += 1
+        logged = self._logged.get(cause)
+        if logged is not None and now - logged.at < LOG_EVERY_S:
+            logged.suppressed += 1
             return
-        if told is None and len(self._told) >= CAUSES_MAX:
-            self._told.clear()
-        self._told[cause] = _Told(now)
+        if logged is None and len(self._logged) >= CAUSES_MAX:
+            self._logged.clear()
+        self._logged[cause] = _Logged(now)
         fields: dict[str, object] = {"remote-addr": address, "error": cause}
-        if told is not None and told.suppressed:
-            fields["suppressed"] = told.suppressed
+        if logged is not None and logged.suppressed:
+            fields["suppressed"] = logged.suppressed
         self._log.warn(self._message, **fields)

@@ -94,7 +94,7 @@ def test_a_command_waits_for_a_node_whose_run_directory_it_cannot_see(tmp_path: 
         copy = tmp_path / "copy"
         copy.mkdir()
         shutil.copy(link, copy, follow_symlinks=False)
-        ownership.take(Config(data_dir=str(copy)), create=True).close()  # a copy belongs to no node
+        ownership.acquire(Config(data_dir=str(copy)), create=True).close()  # a copy belongs to no node
         members.end(node.process, node.mark, kill_after_s=0)
         with closing(sqlite3.connect(node.data_dir / "member/snap/db")) as reader:  # neither does a reader own it
             reader.execute("SELECT count(*) FROM sqlite_master")

@@ -29,18 +29,18 @@ def test_the_oldest_files_are_kept_while_the_damage_recurs(tmp_path: Path) -> No
 
 def test_files_that_a_healthy_state_replaced_are_dropped_first(tmp_path: Path) -> None:
     damage(tmp_path, "first")
-    quarantine.note_whole(tmp_path)
+    quarantine.mark_replaced(tmp_path)
     damage(tmp_path, "second")
     for number in range(5):
         damage(tmp_path, f"empty {number}")
     assert ["second", "empty 2", "empty 3", "empty 4"] == kept(tmp_path)
-    quarantine.note_whole(tmp_path)
+    quarantine.mark_replaced(tmp_path)
     damage(tmp_path, "third")
     assert ["empty 3", "empty 4", "third"] == kept(tmp_path)
 
 
 def test_a_healthy_member_gets_no_quarantine_directory(tmp_path: Path) -> None:
-    quarantine.note_whole(tmp_path)
+    quarantine.mark_replaced(tmp_path)
     assert not list(tmp_path.iterdir())
 
 
@@ -49,7 +49,7 @@ def test_the_newest_files_are_kept_after_the_clock_was_set_back(
 ) -> None:
     for number in range(5):
         damage(tmp_path, f"{number}")
-        quarantine.note_whole(tmp_path)
+        quarantine.mark_replaced(tmp_path)
 
     monkeypatch.setattr("quorate.wire.system.clock", SimpleNamespace(time=lambda: 1e9))
     damage(tmp_path, "newest")

@@ -48,7 +48,7 @@ def test_output_is_written_at_once_if_the_pipe_has_space(pipe: tuple[int, int]) 
     reader, writer = pipe
     outlet = Outlet(writer)
     outlet.write("one\n")
-    outlet.pass_on(b"two\n")
+    outlet.write_lines(b"two\n")
     assert os.read(reader, 100) == b"one\ntwo\n"
     assert not outlet.is_waiting
 
@@ -59,7 +59,7 @@ def test_output_for_a_full_pipe_waits_up_to_a_limit_and_drops_are_counted(pipe: 
     outlet = Outlet(writer, BOUND)
     lines = [b"%04d %s\n" % (number, b"." * 100) for number in range(200)]
     for line in lines:
-        outlet.pass_on(line)
+        outlet.write_lines(line)
     assert outlet.is_waiting
     kept = BOUND // len(lines[0])
     assert outlet.dropped_lines == len(lines) - kept

@@ -21,16 +21,16 @@ from quorate.node.process.lifecycle import OperatorError
 
 def test_the_sentence_is_found_inside_a_task_groups_error() -> None:
     error = ExceptionGroup("tasks", [ValueError("x"), ExceptionGroup("inner", [OperatorError("the disk is full")])])
-    assert lifecycle.operator_sentence(error) == "the disk is full"
+    assert lifecycle.operator_message(error) == "the disk is full"
 
 
 def test_bug_has_no_sentence() -> None:
-    assert lifecycle.operator_sentence(ExceptionGroup("tasks", [ValueError("x")])) is None
+    assert lifecycle.operator_message(ExceptionGroup("tasks", [ValueError("x")])) is None
 
 
 def test_first_sentence_stays(tmp_path: Path) -> None:
-    lifecycle.leave_sentence(tmp_path, "the log is damaged")
-    lifecycle.leave_sentence(tmp_path, "consensus has gone")
+    lifecycle.write_fatal_file(tmp_path, "the log is damaged")
+    lifecycle.write_fatal_file(tmp_path, "consensus has gone")
     assert (tmp_path / FATAL_FILE).read_text() == "the log is damaged"
 
 

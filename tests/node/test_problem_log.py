@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from quorate.node.logs import Log
-from quorate.node.problem_log import AGAIN_S, AGAIN_S_MAX, CALM_S, Lasting
+from quorate.node.problem_log import AGAIN_S, AGAIN_S_MAX, CALM_S, ProblemLog
 
 
 @pytest.fixture
@@ -25,16 +25,16 @@ def told() -> Iterator[list[tuple[str, dict[str, object]]]]:
     logger.removeHandler(handler)
 
 
-def lasting() -> Lasting:
-    return Lasting(Log(logging.getLogger("lasting")), "over")
+def problem_log() -> ProblemLog:
+    return ProblemLog(Log(logging.getLogger("lasting")), "over")
 
 
 def test_a_condition_is_logged_at_once_and_then_at_growing_intervals(told: list[tuple[str, dict[str, object]]]) -> None:
-    trouble = lasting()
+    problem = problem_log()
     at = []
     for second in range(8 * 3600):
         before = len(told)
-        trouble.found(float(second), "full", path="db")
+        problem.report(float(second), "full", path="db")
         at += [second] * (len(told) - before)
     assert at[:6] == [0, 60, 180, 420, 900, 1860]
     assert {later - earlier for earlier, later in pairwise(at[7:])} == {AGAIN_S_MAX}
@@ -43,24 +43,24 @@ def test_a_condition_is_logged_at_once_and_then_at_growing_intervals(told: list[
 
 
 def test_the_end_is_logged_once_after_a_calm_time(told: list[tuple[str, dict[str, object]]]) -> None:
-    trouble = lasting()
-    trouble.better(0.0)
-    trouble.found(1.0, "full")
-    trouble.tick(100.0)
+    problem = problem_log()
+    problem.report_success(0.0)
+    problem.report(1.0, "full")
+    problem.tick(100.0)
     assert len(told) == 1
-    trouble.better(100.0)
+    problem.report_success(100.0)
     assert told[1:] == [("over", {"times": 1, "lasted_seconds": 99})]
-    trouble.better(101.0)
-    trouble.found(200.0, "full")
+    problem.report_success(101.0)
+    problem.report(200.0, "full")
     assert [message for message, _ in told] == ["full", "over", "full"]
 
 
 def test_a_condition_that_returns_each_second_has_not_ended(told: list[tuple[str, dict[str, object]]]) -> None:
-    trouble = lasting()
+    problem = problem_log()
     for second in range(50):
-        trouble.found(second + 0.0, "full")
-        trouble.better(second + 0.5)
-        trouble.tick(second + 0.7)
+        problem.report(second + 0.0, "full")
+        problem.report_success(second + 0.5)
+        problem.tick(second + 0.7)
     assert [message for message, _ in told] == ["full"]
-    trouble.tick(49.0 + CALM_S)
+    problem.tick(49.0 + CALM_S)
     assert [message for message, _ in told] == ["full", "over"]
