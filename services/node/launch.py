@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
 
-from quorate.node import logs
+from quorate.node import logs, umask
 from quorate.node.launcher import control, etcd_data, preparation, run_directory, succession
 from quorate.node.places import (
     API_MORE_VARIABLE,
@@ -22,7 +22,6 @@ from quorate.node.places import (
     RUN_LOCK_VARIABLE,
     SUPERVISOR_FILE_VARIABLE,
     TITLE_VARIABLE,
-    UMASK_VARIABLE,
 )
 from quorate.node.process.default_signals import end_on_signals
 from quorate.node.process.lifecycle import OperatorError
@@ -49,7 +48,7 @@ def main() -> None:
         control.main(sys.argv[2:], SUPERVISOR_FILE)
         sys.exit(0)
     line = _command_line(sys.argv[1:])
-    os.environ.setdefault(UMASK_VARIABLE, f"{os.umask(0o077):o}")
+    umask.make_private()
     if Path(sys.argv[0]).name == "etcd":  # start scripts look for their server by this name
         os.environ[TITLE_VARIABLE] = json.dumps(["etcd", *flags.shown_arguments(sys.argv[1:])])
     logs.start(Config(), "node")
@@ -121,7 +120,9 @@ def _settings(line: flags.CommandLine) -> Config:
     try:
         logs.start(config, "node")
     except OSError as error:
-        _fail(logs.unwritable(error.filename, error))
+        from quorate.node.log_files import unwritable  # already loaded: only a file can fail
+
+        _fail(unwritable(error.filename, error))
     log.info("starting", args=flags.shown_arguments(sys.argv), version=release())
     log.info("starting an etcd server", **flags.in_force(config))
     for note in found.notes:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import os
 import socket
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from quorate.node.places import UMASK_VARIABLE
+from quorate.node import umask
 
 EVERYWHERE: Final = frozenset(("", "0.0.0.0", "::"))  # noqa: S104 - the operator says so
 NO_IPV6: Final = frozenset((errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.EPROTONOSUPPORT))
@@ -58,9 +57,7 @@ def bind_unix(url: str) -> socket.socket:
         if path.is_socket() and not _is_listening(path):
             path.unlink()
         one.bind(str(path))
-        if umask := os.environ.get(UMASK_VARIABLE):
-            with contextlib.suppress(OSError):  # some volumes have no modes
-                path.chmod(0o777 & ~int(umask, 8))
+        umask.apply(path, 0o777)
         on_failure.pop_all()
     return one
 

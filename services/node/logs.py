@@ -11,19 +11,12 @@ A service writes to stderr. The supervisor forwards this to the node's own stder
 
 from __future__ import annotations
 
-import contextlib
-import fcntl
 import json
 import logging
-import os
-import re
 import sys
-import threading
-import time
 import traceback
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
-from logging.handlers import WatchedFileHandler
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -69,9 +62,6 @@ _NAMES: Final = {number: name for name, number in LEVELS.items()}
 STREAMS: Final = ("default", "stderr", "stdout", "systemd/journal")  # outputs that are not files
 
 NODE: Final = "node"  # the service that writes directly to the node's standard streams
-COMPRESSED: Final = ".gz"
-_MOMENT: Final = r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}"  # in the name of an old file
-ROTATION_MEGABYTES_DEFAULT: Final = 100  # used for a maxsize of 0, as in etcd's log library (lumberjack)
 SAMPLE_FIRST: Final = 100  # equal lines written in full each second; zap's production setting, as in etcd
 SAMPLE_THEREAFTER: Final = 100  # then one of this many
 
@@ -188,106 +178,6 @@ class ConsoleFormatter(logging.Formatter):
         return text
 
 
-class SharedFile(WatchedFileHandler):
-    """A log file that all processes of the node append to. The process that finds it full rotates it.
-
-    `bytes_max` 0 means no rotation. Old files are named with the time, UTC or `local_time`, as etcd's are, and end in
-    .gz with `compress`. If lines cannot be written, they are lost, and stderr gets one message until a write succeeds
-    again.
-    """
-
-    def __init__(
-        self,
-        path: str,
-        bytes_max: int = 0,
-        backups_max: int = 0,
-        age_days_max: int = 0,
-        compress: bool = False,
-        local_time: bool = False,
-    ) -> None:
-        super().__init__(path, encoding="utf-8", delay=False)
-        self._bytes_max = bytes_max
-        self._backups_max = backups_max
-        self._age_days_max = age_days_max
-        self._compress = compress
-        self._timezone = None if local_time else UTC
-        self._has_failed = self._is_reported = False
-
-    def emit(self, record: logging.LogRecord) -> None:
-        self._has_failed = False
-        try:
-            if self._bytes_max and self.stream and self.stream.tell() >= self._bytes_max:
-                self._rotate()
-            super().emit(record)
-        except OSError:  # opening the file failed; `emit` already handles a failed write
-            self.handleError(record)
-        self._is_reported = self._is_reported and self._has_failed
-
-    def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
-        error = sys.exception()
-        if not isinstance(error, OSError):
-            super().handleError(record)
-            return
-        self._has_failed = True
-        if not self._is_reported:
-            self._is_reported = True
-            with contextlib.suppress(OSError):
-                sys.stderr.write(f"quorate: {unwritable(self.baseFilename, error)}\n")
-                sys.stderr.flush()
-
-    def _rotate(self) -> None:
-        path = Path(self.baseFilename)
-        stream = self.stream
-        assert stream is not None
-        fcntl.flock(stream, fcntl.LOCK_EX)
-        try:
-            mine = os.fstat(stream.fileno())
-            if path.exists() and path.stat().st_ino == mine.st_ino:
-                moment = datetime.now(self._timezone).strftime("%Y-%m-%dT%H-%M-%S.%f")[:-3]
-                old = path.with_name(f"{path.stem}-{moment}{path.suffix}")
-                path.rename(old)
-                if self._compress:
-                    threading.Thread(target=compress, args=(old,), name="compress", daemon=True).start()
-                self._drop_old(path)
-        finally:  # release the lock, or the next process that finds the file full waits for ever
-            fcntl.flock(stream, fcntl.LOCK_UN)
-        self.reopenIfNeeded()
-
-    def _drop_old(self, path: Path) -> None:
-        ours = re.compile(
-            rf"{re.escape(path.stem)}-{_MOMENT}{re.escape(path.suffix)}({re.escape(COMPRESSED)})?", re.ASCII
-        )
-        old = sorted((entry for entry in path.parent.iterdir() if ours.fullmatch(entry.name)), reverse=True)
-        oldest = time.time() - self._age_days_max * 86_400
-        rotations: set[str] = set()  # while a file is being compressed, both forms exist
-        for backup in old:
-            rotations.add(backup.name.removesuffix(COMPRESSED))
-            too_many = self._backups_max and len(rotations) > self._backups_max
-            with contextlib.suppress(FileNotFoundError):  # compressed meanwhile
-                if too_many or (self._age_days_max and backup.stat().st_mtime < oldest):
-                    backup.unlink()
-
-
-def compress(path: Path) -> None:
-    """Replace `path` by `path.gz`. If the file is missing or the disk is full, leave everything as it is."""
-    import gzip  # late, because most nodes do not write their log to files
-    import shutil
-
-    draft = path.with_name(f".{path.name}{COMPRESSED}")
-    try:
-        with path.open("rb") as plain, gzip.open(draft, "wb") as packed:
-            shutil.copyfileobj(plain, packed)
-        draft.rename(path.with_name(f"{path.name}{COMPRESSED}"))
-        path.unlink()
-    except OSError:
-        draft.unlink(missing_ok=True)
-
-
-def unwritable(path: str | os.PathLike[str], error: OSError) -> str:
-    """One sentence that says why a log file cannot be written."""
-    return f"cannot write to {path} (--log-outputs): {(error.strerror or str(error)).lower()}"
-
-
 def start(config: Config, service: str, outlets: Mapping[int, Stream] | None = None) -> None:
     """Start the log of this process at the targets in `config`; `outlets` replace the standard streams if given. Call
     this once, before the first line. OSError, with the name, if a file cannot be opened.
@@ -320,12 +210,9 @@ def _handlers(config: Config, service: str, outlets: Mapping[int, Stream]) -> li
         handlers += [logging.StreamHandler(outlets[number]) for number in wanted]
     elif wanted:  # the supervisor forwards these streams of a service
         handlers.append(logging.StreamHandler(sys.stderr))
-    rotates = config.enable_log_rotation
-    rotation = json.loads(config.log_rotation_config_json) if rotates else {}
-    bytes_max = (rotation.get("maxsize") or ROTATION_MEGABYTES_DEFAULT) * 1024 * 1024
-    backups, days = (rotation.get(name) or 0 for name in ("maxbackups", "maxage"))
-    packed, local = (bool(rotation.get(name)) for name in ("compress", "localtime"))
-    for path in config.log_outputs:
-        if path not in STREAMS:
-            handlers.append(SharedFile(path, bytes_max if rotates else 0, backups, days, packed, local))
+    if paths := [path for path in config.log_outputs if path not in STREAMS]:
+        from quorate.node import log_files  # late, because most nodes do not write their log to files
+
+        rotation = config.log_rotation_config_json if config.enable_log_rotation else None
+        handlers += [log_files.open_file(path, rotation) for path in paths]
     return handlers

@@ -12,7 +12,6 @@ SUPERVISOR_PID_VARIABLE: Final = "QUORATE_SUPERVISOR_PID"  # the process after w
 BOARD_VARIABLE: Final = "QUORATE_BOARD"  # descriptor of the memory that the processes of a node share
 INIT_SOCKET_VARIABLE: Final = "QUORATE_INIT_SOCKET"  # systemd's NOTIFY_SOCKET; the services get another socket
 SUPERVISOR_FILE_VARIABLE: Final = "QUORATE_SUPERVISORD_CONF"  # another supervisord.conf, set by the operator
-UMASK_VARIABLE: Final = "QUORATE_UMASK"  # the operator's umask in octal; the node's own is 077
 TITLE_VARIABLE: Final = "QUORATE_TITLE"  # JSON: the command line that the first process shows, if not its own
 
 FATAL_FILE: Final = "fatal"  # in the run directory: the reason why the node has to stop, written by a service

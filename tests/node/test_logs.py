@@ -5,6 +5,7 @@ import fcntl
 import gzip
 import json
 import logging
+import os
 import shutil
 import threading
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.node import logs
+from quorate.node import log_files, logs, umask
 from quorate.node.settings.config import Config
 
 
@@ -70,7 +71,7 @@ def test_after_a_hundred_equal_lines_one_of_a_hundred_is_written(capsys: pytest.
 
 def test_full_file_is_rotated_and_the_oldest_dropped(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
-    handlers = [logs.SharedFile(str(path), bytes_max=50, backups_max=2) for _ in range(2)]
+    handlers = [log_files.SharedFile(str(path), bytes_max=50, backups_max=2) for _ in range(2)]
     for number in range(20):
         record = logging.LogRecord("quorate", logging.INFO, "x.py", 1, f"line {number:04} " + "x" * 30, None, None)
         handlers[number % 2].emit(record)
@@ -81,7 +82,7 @@ def test_full_file_is_rotated_and_the_oldest_dropped(tmp_path: Path) -> None:
 
 
 def test_rotated_files_are_compressed_and_still_counted(tmp_path: Path) -> None:
-    handler = logs.SharedFile(str(tmp_path / "etcd.log"), bytes_max=50, backups_max=2, compress=True)
+    handler = log_files.SharedFile(str(tmp_path / "etcd.log"), bytes_max=50, backups_max=2, compress=True)
     for number in range(20):
         line = f"line {number:04} " + "x" * 30
         handler.emit(logging.LogRecord("quorate", logging.INFO, "x.py", 1, line, None, None))
@@ -100,19 +101,19 @@ def test_an_unwritable_log_file_is_reported_once_and_causes_no_harm(
 ) -> None:
     path = tmp_path / "logs" / "etcd.log"
     path.parent.mkdir()
-    handler = logs.SharedFile(str(path))
+    handler = log_files.SharedFile(str(path))
 
-    def say(text: str) -> None:
+    def emit(text: str) -> None:
         handler.emit(logging.LogRecord("quorate", logging.INFO, "x.py", 1, text, None, None))
 
     for _ in range(2):
         shutil.rmtree(path.parent)
-        say("lost")
-        say("lost too")
-        told = capsys.readouterr().err
-        assert told == f"quorate: cannot write to {path} (--log-outputs): no such file or directory\n"
+        emit("lost")
+        emit("lost too")
+        message = capsys.readouterr().err
+        assert message == f"quorate: cannot write to {path} (--log-outputs): no such file or directory\n"
         path.parent.mkdir()
-        say("written")
+        emit("written")
         assert path.read_text() == "written\n"
     handler.close()
 
@@ -120,16 +121,16 @@ def test_an_unwritable_log_file_is_reported_once_and_causes_no_harm(
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="there is no device that is always full")
 def test_a_full_disk_shows_no_stack_trace(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "etcd.log").symlink_to("/dev/full")
-    handler = logs.SharedFile(str(tmp_path / "etcd.log"))
+    handler = log_files.SharedFile(str(tmp_path / "etcd.log"))
     for _ in range(2):
         handler.emit(logging.LogRecord("quorate", logging.INFO, "x.py", 1, "lost", None, None))
-    told = capsys.readouterr().err
-    assert told == f"quorate: cannot write to {tmp_path}/etcd.log (--log-outputs): no space left on device\n"
+    message = capsys.readouterr().err
+    assert message == f"quorate: cannot write to {tmp_path}/etcd.log (--log-outputs): no space left on device\n"
 
 
 def test_a_failed_rotation_delays_no_log_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "etcd.log"
-    handler = logs.SharedFile(str(path), bytes_max=1)
+    handler = log_files.SharedFile(str(path), bytes_max=1)
 
     def refused(_path: Path, _target: Path) -> None:
         raise PermissionError(errno.EACCES, "Permission denied")
@@ -146,7 +147,7 @@ def test_only_its_own_old_files_are_dropped(tmp_path: Path) -> None:
     others = ["etcd-Today.log", "etcd-2-2026-01-01T00-00-00.000.log", "etcd-TLS.log.gz"]
     for name in others:
         (tmp_path / name).touch()
-    handler = logs.SharedFile(str(tmp_path / "etcd.log"), bytes_max=1, backups_max=1)
+    handler = log_files.SharedFile(str(tmp_path / "etcd.log"), bytes_max=1, backups_max=1)
     for _ in range(4):
         handler.emit(logging.LogRecord("quorate", logging.INFO, "x.py", 1, "line", None, None))
     handler.close()
@@ -154,7 +155,7 @@ def test_only_its_own_old_files_are_dropped(tmp_path: Path) -> None:
 
 
 def test_a_file_that_cannot_be_compressed_is_kept(tmp_path: Path) -> None:
-    logs.compress(tmp_path / "gone.log")
+    log_files.compress(tmp_path / "gone.log")
     assert list(tmp_path.iterdir()) == []
 
 
@@ -171,3 +172,28 @@ def test_a_file_that_cannot_be_compressed_is_kept(tmp_path: Path) -> None:
 )
 def test_each_output_has_its_stream(outputs: list[str], expected: list[int]) -> None:
     assert logs.streams(outputs) == expected
+
+
+@pytest.mark.parametrize("mask", [0o022, 0o027, 0o077])
+def test_new_rotated_and_compressed_files_have_the_mode_of_the_operators_umask(tmp_path, monkeypatch, mask) -> None:
+    monkeypatch.setattr(os, "environ", {})
+    own = os.umask(mask)
+    try:
+        umask.make_private()
+        handler = log_files.SharedFile(str(tmp_path / "etcd.log"), bytes_max=1)
+        for _ in range(2):
+            handler.emit(logging.LogRecord("quorate", logging.INFO, "x.py", 1, "line", None, None))
+        handler.close()
+        log_files.compress(*tmp_path.glob("etcd-*.log"))
+    finally:
+        os.umask(own)
+    assert {".log": 0o666 & ~mask, ".gz": 0o666 & ~mask} == {
+        path.suffix: path.stat().st_mode & 0o777 for path in tmp_path.iterdir()
+    }
+
+
+def test_an_existing_file_keeps_its_mode(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv(umask.VARIABLE, "0")
+    (tmp_path / "etcd.log").touch(0o600)
+    log_files.SharedFile(str(tmp_path / "etcd.log")).close()
+    assert (tmp_path / "etcd.log").stat().st_mode & 0o777 == 0o600
