@@ -15,7 +15,6 @@ import os
 import signal
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -41,16 +40,15 @@ class Activity(NamedTuple):
     progress: object = None  # changes whenever the main thread has run
 
 
-@dataclass(slots=True)
 class Watched:
-    """One life of a service."""
+    """One life of a service. No dataclass: supervisor would import `inspect` and `ast` for it."""
 
-    pid: int
-    has_beaten: bool = False  # false while the service starts, for example while storage loads its database
-    silent_s: float = 0.0
-    still_s: float = 0.0
-    progress: object = None
-    is_hung: bool = False
+    def __init__(self, pid: int) -> None:
+        self.pid = pid
+        self.has_beaten = False  # false while the service starts, for example while storage loads its database
+        self.silent_s = self.still_s = 0.0
+        self.progress: object = None
+        self.is_hung = False
 
 
 def examine(pid: int) -> Activity:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.node.places import RUN_DIR_VARIABLE
-from quorate.node.settings import config_file, flags, old_names
+from quorate.node.settings import flags, old_names
 from quorate.node.settings.collected import Settings
 from quorate.node.settings.config import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL
 from quorate.node.settings.flags import FLAGS, CommandLine
@@ -49,6 +49,8 @@ def gather(line: CommandLine, environment: Mapping[str, str]) -> Settings:
     """
     path = line.values.get("config-file") or without_quotes(environment.get("ETCD_CONFIG_FILE", ""))
     if path:
+        from quorate.node.settings import config_file  # late: YAML is a tenth of the launcher's time
+
         settings = config_file.read(Path(path))
         settings.note(
             "info",

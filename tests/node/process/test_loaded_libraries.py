@@ -18,6 +18,7 @@ LARGE = frozenset(  # sizes in MiB, beyond what the process needs anyway, with C
         "grpc",  # 12
         "http.client",  # 1.5, because of the mail parser of the standard library
         "jwt",  # 5
+        "logging.handlers",  # 0.4, with pickle
         "opentelemetry",  # 6
         "prometheus_client",  # 2
         "pydantic",  # 9
@@ -33,6 +34,7 @@ LARGE = frozenset(  # sizes in MiB, beyond what the process needs anyway, with C
 )
 
 NEEDED = {
+    "quorate.node.launch": set(),
     "quorate.node.supervise": {"http.client"},  # by supervisor
     "quorate.watch.__main__": {"zmq"},
     "quorate.storage.__main__": {"sqlite3", "zmq"},
