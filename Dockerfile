@@ -8,7 +8,9 @@ RUN python -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb
     && pip install --no-cache-dir --disable-pip-version-check --constraint constraints.txt --requirement requirements.txt
 COPY README.md LICENSE supervisord.conf ./
 COPY services services
+# Process 1 drops a signal that it does not handle, but keeps a blocked one: `env` blocks until Quorate has its handlers.
 RUN pip install --no-cache-dir --disable-pip-version-check --no-deps . \
+    && sed -i '1s|^#!|#!/usr/bin/env -S --block-signal=TERM,INT |' /usr/local/bin/quorate \
     && groupadd --system --gid 2379 quorate \
     && useradd --system --uid 2379 --gid quorate --home-dir /var/lib/quorate --no-create-home quorate \
     && install --directory --mode 0700 --owner quorate --group quorate /var/lib/quorate \
