@@ -34,6 +34,11 @@ WITHOUT_EFFECT: Final = {  # attribute -> why changing it has no effect
     "v2_deprecation": "only --enable-v2 decides about the v2 API",
     "logger": "zap's JSON lines are the only ones",
 }
+DEPRECATED: Final = {  # attribute -> etcd's warning, which tools look for
+    "max_snapshots": "is deprecated in 3.6 and will be decommissioned in 3.8.",
+    "v2_deprecation": "is deprecated and scheduled for removal in v3.8. "
+    "The default value is enforced, ignoring user input.",
+}
 
 
 class Invalid(Exception):
@@ -335,11 +340,9 @@ CHECKS: Final[tuple[Callable[[Config], None], ...]] = (
 
 def ignored_settings(config: Config) -> list[str]:
     """A sentence for each setting that was changed but has no effect."""
-    found = [
-        f"--{flags.NAMES[attribute]} has no effect: {reason}"
-        for attribute, reason in WITHOUT_EFFECT.items()
-        if getattr(config, attribute) != flags.FLAGS[flags.NAMES[attribute]].default
-    ]
+    changed = [name for name in WITHOUT_EFFECT if getattr(config, name) != flags.FLAGS[flags.NAMES[name]].default]
+    found = [f"--{flags.NAMES[name]} {DEPRECATED[name]}" for name in changed if name in DEPRECATED]
+    found += [f"--{flags.NAMES[name]} has no effect: {WITHOUT_EFFECT[name]}" for name in changed]
     states = features.feature_states(config.feature_gates)
     return found + [
         f"--feature-gates={gate}={str(states[gate]).lower()} has no effect: {reason}"

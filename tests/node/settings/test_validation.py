@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.node.settings import validation
+from quorate.node.settings import flags, validation
 from quorate.node.settings.config import Config
 from quorate.node.settings.validation import Invalid
 
@@ -221,6 +221,14 @@ def test_changed_setting_without_effect_is_named_with_its_reason() -> None:
     assert validation.ignored_settings(Config(max_wals=3)) == [
         "--max-wals has no effect: log files are dropped as soon as nobody needs them"
     ]
+
+
+def test_a_deprecated_setting_has_etcds_warning_and_its_enforced_value() -> None:
+    config = Config(v2_deprecation="gone")
+    assert validation.ignored_settings(config)[0].startswith(
+        "--v2-deprecation is deprecated and scheduled for removal in v3.8."
+    )
+    assert flags.in_force(config)["v2-deprecation"] == "write-only"
 
 
 def test_tls_settings_of_plain_urls_are_named_as_ignored() -> None:
