@@ -16,6 +16,7 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.wrappers_pb2 import StringValue
 
 from quorate.consensus.cluster.attributes import Gate
+from quorate.consensus.cluster.handover import hand_over
 from quorate.consensus.loop.reads import DirectReads, Reads
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members import membership as format_of
@@ -235,6 +236,8 @@ class Calls:
             return rpc.DowngradeResponse(header=self.header(), version=".".join(version.split(".")[:2]))
         if request.action not in actions.values():
             raise CallFailed(errors.UNKNOWN_METHOD)
+        if request.action == actions.ENABLE:
+            log.warn("reject downgrade request", error="there is no older storage version")
         parts = request.version.split(".")
         if len(parts) < 2 or not all(part.isdigit() for part in parts):
             raise CallFailed(errors.WRONG_DOWNGRADE_VERSION_FORMAT)
@@ -274,11 +277,12 @@ class Calls:
         member = replica.membership.members.get(target)
         if member is None or member.is_learner:
             raise CallFailed(errors.BAD_LEADER_TRANSFEREE)
-        if target != replica.id and core.transfer_leader(target) is not None:
+        if target != replica.id and not hand_over(replica, target):
             raise CallFailed(errors.BAD_LEADER_TRANSFEREE)
 
         def moved() -> bool:
             if core.leader_id == target:
+                log.info("leadership transfer finished", leader=f"{target:x}")
                 answer(rpc.MoveLeaderResponse(header=self.header()))
             return core.leader_id == target
 
