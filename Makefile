@@ -72,10 +72,10 @@ retest: $(DEVELOPED) ## run the tests that failed last time, one at a time; fail
 clients: $(DEVELOPED) etcd ## run the long tests with third-party clients, also under failures; Patroni needs root
 	$(SUITE) -o faulthandler_timeout=0 -m clients $(TESTS)
 
-upstream: $(DEVELOPED) etcd ## run etcd's own suite `common` against Quorate; TESTS= is a pattern of names; needs Go
+upstream: $(DEVELOPED) etcd ## run etcd's suites common, e2e and robustness against Quorate; TESTS= is a pattern of names; needs Go
 	$(BIN)/python -m harness.upstream $(if $(TESTS),'$(TESTS)') $(MORE)
 
-kubernetes: $(DEVELOPED) etcd ## run a real control plane on three members: moves, kills, an upgrade; needs kubeadm and Kubernetes' servers on PATH
+kubernetes: $(DEVELOPED) etcd ## run a real control plane on three members: moves, kills, a restore, an upgrade; needs kubeadm and Kubernetes' servers on PATH
 	$(BIN)/python -m harness.kubernetes $(MORE)
 
 containers: $(DEVELOPED) ## build the image and test the compose files; needs a Docker engine

@@ -20,8 +20,14 @@ jobs:
           - name: clients
             run: make clients REPEAT=late
             packages: default-jdk-headless patroni postgresql python3-etcd python3-idna
-          - name: etcd's suite
-            run: make upstream
+          - name: etcd common
+            run: make upstream TESTS=^common/ MORE=--with-tls
+            packages: iproute2
+          - name: etcd e2e
+            run: make upstream TESTS=^e2e/
+            packages: iproute2
+          - name: etcd robustness
+            run: make upstream TESTS=^robustness/
             packages: iproute2
           - name: long tests
             run: make test-long REPEAT=late
@@ -54,7 +60,7 @@ jobs:
           path: |
             /tmp/quorate-chaos-*/*.log
             /tmp/quorate-chaos-*/*.txt
-            build/upstream
+            build/upstream/*.log
             harness/fuzzing/corpus
 
   containers:

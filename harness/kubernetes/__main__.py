@@ -22,8 +22,8 @@ from harness import deadlines
 from harness.kubernetes.machines import PROGRAMS, Machine
 from harness.kubernetes.workload import OBJECT_BYTES, Workload
 from harness.nodes import document, processes, releases, servers
+from harness.nodes.namespaces import isolated
 from harness.programs import reference
-from harness.upstream import isolated
 
 WITHIN_S: Final = 300.0
 REPLICAS: Final = 20
