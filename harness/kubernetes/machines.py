@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -13,9 +14,10 @@ from typing import Final
 
 import yaml
 
+from harness.nodes import processes
 from harness.nodes.servers import Product
 from quorate.node.check import health
-from quorate.testing.members import MARK, end, new_mark
+from quorate.testing.members import MARK, end, marked, new_mark
 
 PHASES: Final = ("certs all", "kubeconfig all", "etcd local", "control-plane all")
 PROGRAMS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
@@ -78,6 +80,17 @@ class Machine:
     def is_ready(self) -> bool:
         """The answer to the pod's readiness probe."""
         return health(f"http://{self._loopback}:2381/readyz")[0]
+
+    def store_cpu_seconds(self) -> float:
+        return processes.usage(self.pods["etcd"][1]).cpu_seconds
+
+    def store_usage(self) -> str:
+        """Memory and CPU of the store since its start. The peak is an upper bound: the sum of each process's own."""
+        mark = self.pods["etcd"][1]
+        used = processes.usage(mark)
+        statuses = "".join(Path(f"/proc/{pid}/status").read_text() for pid in marked(mark))
+        peak_kib = sum(map(int, re.findall(r"^VmHWM:\s*(\d+)", statuses, re.MULTILINE)))
+        return f"{used.pss_bytes >> 20} MiB, at most {peak_kib >> 10} MiB, {used.cpu_seconds:.0f} CPU seconds"
 
     def admin(self) -> ssl.SSLContext:
         """The TLS settings of a client of the API server who may do everything."""
