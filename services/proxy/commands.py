@@ -20,11 +20,12 @@ from quorate.node.settings import cobra, flags, go_values
 from quorate.node.settings.config import CIPHER_SUITES, WORDS, Config
 from quorate.node.tls.contexts import VERSIONS
 from quorate.node.tls.policy import TlsFiles
-from quorate.proxy import gateway, grpc_proxy
+from quorate.proxy import gateway
 from quorate.proxy.endpoints import BadEndpoint
 from quorate.proxy.gateway import Gateway
-from quorate.proxy.grpc_proxy import GrpcProxy
-from quorate.proxy.registration import Registration
+from quorate.proxy.grpc import server
+from quorate.proxy.grpc.registration import Registration
+from quorate.proxy.grpc.server import GrpcProxy
 
 KEEPALIVE_NEVER_S: Final = 2_147_483  # the longest interval that gRPC accepts
 DURATION: Final = cobra.Value("duration", go_values.duration_ms)  # in whole milliseconds
@@ -133,7 +134,7 @@ def start_grpc_proxy(**given: Any) -> None:
     except ValueError as error:
         _fail(str(error))
     level = "debug" if given["debug"] or given["experimental_enable_grpc_logging"] else "info"
-    _run("grpc-proxy", grpc_proxy.serve(proxy), level)
+    _run("grpc-proxy", server.serve(proxy), level)
 
 
 def _proxy(given: dict[str, Any]) -> GrpcProxy:

@@ -9,8 +9,8 @@ from typing import Any, Final
 import grpc
 
 from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
-from quorate.proxy.exchange import Exchange
-from quorate.proxy.upstream import Metadata
+from quorate.proxy.grpc.exchange import Exchange
+from quorate.proxy.grpc.upstream import Metadata
 from quorate.wire.errors import CallFailed
 
 NOT_PASSED_ON: Final = ("grpc-", ":", "user-agent", "content-type")  # headers of a connection, not of a call

@@ -10,8 +10,8 @@ from prometheus_client import CollectorRegistry, Counter, PlatformCollector, Pro
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from quorate.proxy.cache import Cache
-from quorate.proxy.watching import Watches
+from quorate.proxy.grpc.cache import Cache
+from quorate.proxy.grpc.watches import Watches
 from quorate.wire.errors import Code
 
 

@@ -11,8 +11,8 @@ import grpc
 
 from quorate.client.errors import NoEndpointsError
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.feeds import KEPT_BYTES_MAX, Feed, Reader, Watcher
-from quorate.proxy.upstream import Metadata, Upstream, failed
+from quorate.proxy.grpc.feeds import KEPT_BYTES_MAX, Feed, Reader, Watcher
+from quorate.proxy.grpc.upstream import Metadata, Upstream, failed
 from quorate.wire.errors import CallFailed, Code
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"

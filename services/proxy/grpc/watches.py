@@ -26,9 +26,9 @@ from quorate.api.calls import faults
 from quorate.client.errors import NoEndpointsError
 from quorate.client.methods import RANGE
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.feeds import Feed, Watcher
-from quorate.proxy.upstream import Metadata, Upstream
-from quorate.proxy.watch_source import INVALID_WATCH_ID, Source
+from quorate.proxy.grpc.feeds import Feed, Watcher
+from quorate.proxy.grpc.sources import INVALID_WATCH_ID, Source
+from quorate.proxy.grpc.upstream import Metadata, Upstream
 from quorate.wire.errors import DUPLICATE_WATCH_ID, CallFailed, Code
 
 ASK_S: Final = 2.0

@@ -17,8 +17,8 @@ from quorate.client.methods import RANGE
 from quorate.client.tls import RenewedContext
 from quorate.node.check import open_directly
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.tallies import Tallies
-from quorate.proxy.upstream import Upstream
+from quorate.proxy.grpc.metrics import Tallies
+from quorate.proxy.grpc.upstream import Upstream
 
 HEALTH_S: Final = 5.0
 METRICS_S: Final = 10.0  # as long as Prometheus waits

@@ -18,12 +18,12 @@ from google.protobuf.message import DecodeError
 from quorate.client import methods
 from quorate.client.errors import NoEndpointsError
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.cache import Cache, Interval, written_by
-from quorate.proxy.namespace import Rewriter
-from quorate.proxy.tallies import Figures, Tallies
-from quorate.proxy.upstream import READS, Metadata, Upstream, failed
-from quorate.proxy.watch_source import WATCH
-from quorate.proxy.watching import Watches
+from quorate.proxy.grpc.cache import Cache, Interval, written_by
+from quorate.proxy.grpc.metrics import Figures, Tallies
+from quorate.proxy.grpc.namespace import Rewriter
+from quorate.proxy.grpc.sources import WATCH
+from quorate.proxy.grpc.upstream import READS, Metadata, Upstream, failed
+from quorate.proxy.grpc.watches import Watches
 from quorate.wire.errors import MALFORMED_REQUEST, CallFailed, Code
 
 UNCHANGED: Final = Rewriter(bytes, bytes)

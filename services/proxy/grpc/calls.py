@@ -8,7 +8,7 @@ from contextlib import aclosing
 
 from quorate.api.calls import faults
 from quorate.api.calls.protocols import Cancel, Done, Metadata
-from quorate.proxy.exchange import Exchange
+from quorate.proxy.grpc.exchange import Exchange
 from quorate.wire.errors import CONTEXT_DEADLINE_EXCEEDED, EtcdError
 
 Converse = Callable[[AsyncIterator[bytes]], AsyncGenerator[bytes, None]]

@@ -7,7 +7,7 @@ import random
 from harness import seeds
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.kv_pb2 import Event, KeyValue
-from quorate.proxy.feeds import Feed, Watcher
+from quorate.proxy.grpc.feeds import Feed, Watcher
 
 
 class Reader:

@@ -30,15 +30,15 @@ from quorate.node.tls import certificates, contexts, policy
 from quorate.node.tls.policy import TlsFiles
 from quorate.proxy import endpoints
 from quorate.proxy.dialling import check_nameless
-from quorate.proxy.exchange import Exchange
 from quorate.proxy.forwarding import Forwarding
 from quorate.proxy.front import Front
-from quorate.proxy.json_calls import JsonCalls
-from quorate.proxy.namespace import rewriters
-from quorate.proxy.pages import application
-from quorate.proxy.registration import Registration, listed, stay_registered
-from quorate.proxy.tallies import Tallies
-from quorate.proxy.upstream import Upstream
+from quorate.proxy.grpc.calls import JsonCalls
+from quorate.proxy.grpc.exchange import Exchange
+from quorate.proxy.grpc.metrics import Tallies
+from quorate.proxy.grpc.namespace import rewriters
+from quorate.proxy.grpc.pages import application
+from quorate.proxy.grpc.registration import Registration, listed, stay_registered
+from quorate.proxy.grpc.upstream import Upstream
 
 log = logs.named("grpc-proxy")
 

@@ -15,7 +15,7 @@ from quorate.client.methods import LEASE_GRANT, LEASE_KEEP_ALIVE_PATH, PUT, RANG
 from quorate.client.ranges import prefix_range
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.upstream import Upstream
+from quorate.proxy.grpc.upstream import Upstream
 
 log = logs.named("registration")
 

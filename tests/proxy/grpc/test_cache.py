@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy import cache
-from quorate.proxy.cache import AGE_S, Cache, Interval, written_by
+from quorate.proxy.grpc import cache
+from quorate.proxy.grpc.cache import AGE_S, Cache, Interval, written_by
 
 
 def interval(key: str, end: str = "") -> Interval:

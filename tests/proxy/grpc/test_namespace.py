@@ -13,7 +13,7 @@ from quorate.proto import v3election_pb2 as election
 from quorate.proto import v3lock_pb2 as lock
 from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proto.methods import METHODS
-from quorate.proxy.namespace import rewriters
+from quorate.proxy.grpc.namespace import rewriters
 
 PREFIX = b"team/"
 KV = "/etcdserverpb.KV/"
