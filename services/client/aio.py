@@ -21,7 +21,7 @@ from quorate.client.namespace import NamespacedConnection
 from quorate.client.ranges import Key, as_bytes
 from quorate.client.requests import AsyncRequests
 from quorate.client.tls import TlsFiles
-from quorate.client.transport.attempts import FOREVER
+from quorate.client.transport.pool import FOREVER
 
 # names of 0.1.0
 from quorate.client.txn import Txn as Txn

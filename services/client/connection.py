@@ -4,7 +4,7 @@ import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from typing import Final, Self, TypeVar
 
 from google.protobuf.message import DecodeError, Message
@@ -18,9 +18,9 @@ from quorate.client.errors import OutcomeUnknownError as OutcomeUnknownError
 from quorate.client.methods import A, Method, Q
 from quorate.client.tls import TlsFiles
 from quorate.client.transport import attempts
-from quorate.client.transport.attempts import FOREVER, RETRY_S, Request, seconds_until
-from quorate.client.transport.channel import Call, Lost
-from quorate.client.transport.pool import Pool
+from quorate.client.transport.attempts import Request
+from quorate.client.transport.channel import Call
+from quorate.client.transport.pool import FOREVER, Pool, seconds_until
 from quorate.proto import rpc_pb2 as rpc
 
 T = TypeVar("T", bound=Message)
@@ -98,8 +98,11 @@ class Connection:
             return self._token or None
         deadline = FOREVER if deadline is None else deadline
         signing_in = self._pool().signing_in
-        async with self._until(deadline):  # another call may sign in, with a later deadline
-            await signing_in.acquire()
+        try:
+            async with asyncio.timeout(seconds_until(deadline)):  # another call may sign in, with a later deadline
+                await signing_in.acquire()
+        except TimeoutError:
+            raise errors.ConnectError(self._pool().reasons()) from None
         try:
             if self._token is None:
                 self._token = await self._authenticate(deadline)
@@ -115,14 +118,7 @@ class Connection:
         """Start a stream in both directions, at the next endpoint."""
         deadline = self.deadline(timeout_s)
         metadata = _metadata(await self.sign_in(deadline))
-        pool = self._pool()
-        while True:
-            link = await pool.next(deadline)
-            async with self._until(deadline):
-                if (channel := await pool.for_stream(link)) is not None:
-                    with suppress(Lost):  # it was lost just now
-                        return await channel.call(path, (*metadata, *((HAS_LEADER,) if hasleader else ())))
-                await asyncio.sleep(RETRY_S)
+        return await self._pool().stream(path, (*metadata, HAS_LEADER) if hasleader else metadata, deadline)
 
     def encode_watch(self, request: rpc.WatchRequest) -> bytes:
         """Encode a request of a watcher."""
@@ -168,15 +164,6 @@ class Connection:
                 del self._pools[ended]
             pool = self._pools[loop] = Pool(self._endpoints, self._tls, self._options)
         return pool
-
-    @asynccontextmanager
-    async def _until(self, deadline: float) -> AsyncIterator[None]:
-        """Limit a wait in which nothing is sent."""
-        try:
-            async with asyncio.timeout(seconds_until(deadline)):
-                yield
-        except TimeoutError:
-            raise errors.ConnectError(self._pool().reasons()) from None
 
     async def _send(self, method: Method[Q, A], body: bytes, metadata: Metadata, deadline: float) -> A:
         request = Request(method.path, body, metadata, method.is_stream)

@@ -9,7 +9,7 @@ from typing import Any, Final, Self, TypeVar
 from quorate.client import errors, methods
 from quorate.client.connection import Connection
 from quorate.client.errors import ClosedError, EtcdError, LeaseExpiredError, OutcomeUnknownError
-from quorate.client.transport.attempts import FOREVER, seconds_until
+from quorate.client.transport.pool import FOREVER, seconds_until
 from quorate.proto import rpc_pb2 as rpc
 
 T = TypeVar("T")

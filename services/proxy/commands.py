@@ -7,14 +7,15 @@ import ssl
 import sys
 from collections.abc import Coroutine
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
+from quorate.api.http2.limits import Limits
 from quorate.client.endpoints import RECEIVE_BYTES_MAX, ChannelOptions
 from quorate.client.errors import EtcdError
-from quorate.client.tls import TlsFiles as DialFiles
 from quorate.node import logs
 from quorate.node.settings import cobra, flags, go_values
 from quorate.node.settings.config import CIPHER_SUITES, WORDS, Config
@@ -26,8 +27,10 @@ from quorate.proxy.gateway import Gateway
 from quorate.proxy.grpc import server
 from quorate.proxy.grpc.registration import Registration
 from quorate.proxy.grpc.server import GrpcProxy
+from quorate.proxy.grpc.upstream import NamelessFiles
 
-KEEPALIVE_NEVER_S: Final = 2_147_483  # the longest interval that gRPC accepts
+KEEPALIVE_MIN_S: Final = 10.0  # of gRPC's clients
+KEEPALIVE_NEVER_S: Final = 365 * 86_400
 DURATION: Final = cobra.Value("duration", go_values.duration_ms)  # in whole milliseconds
 BOOLEAN: Final = cobra.Value("boolean", go_values.read_bool)
 LIST: Final = cobra.Value("list", partial(flags.read_value, WORDS))
@@ -158,7 +161,7 @@ def _proxy(given: dict[str, Any]) -> GrpcProxy:
         dial_tls=_dial_tls(given),
         listen_tls=_listen_tls(given),
         sync_s=given["endpoints_auto_sync_interval"] / 1000,
-        server_options=_server_options(given),
+        limits=_limits(given),
         data_dir=Path(given["data_dir"]),
         certificate_years=given["self_signed_cert_validity"],
         serves_profiles=given["enable_pprof"],
@@ -172,18 +175,17 @@ def _proxy(given: dict[str, Any]) -> GrpcProxy:
 def _dial_options(given: dict[str, Any]) -> ChannelOptions:
     probing_ms = given["dial_keepalive_time"]
     return ChannelOptions(
-        keepalive_time_s=probing_ms / 1000 if probing_ms else KEEPALIVE_NEVER_S,
+        keepalive_time_s=max(probing_ms / 1000, KEEPALIVE_MIN_S) if probing_ms else KEEPALIVE_NEVER_S,
         keepalive_timeout_s=given["dial_keepalive_timeout"] / 1000,
-        send_bytes_max=given["max_send_bytes"],
-        receive_bytes_max=given["max_recv_bytes"],
+        receive_bytes_max=_size(given["max_recv_bytes"]),
     )
 
 
-def _dial_tls(given: dict[str, Any]) -> DialFiles | None:
+def _dial_tls(given: dict[str, Any]) -> NamelessFiles | None:
     ca, cert, key, blind = (given[name] for name in ("cacert", "cert", "key", "insecure_skip_tls_verify"))
     if bool(cert) != bool(key):
         raise ValueError("the flags --cert and --key must be given together")
-    return DialFiles(ca or None, cert or None, key or None, skip_verify=blind) if ca or cert or blind else None
+    return NamelessFiles(ca or None, cert or None, key or None, skip_verify=blind) if ca or cert or blind else None
 
 
 def _check_tls(given: dict[str, Any]) -> None:
@@ -226,18 +228,24 @@ def _listen_tls(given: dict[str, Any]) -> TlsFiles | None:
     )
 
 
-def _server_options(given: dict[str, Any]) -> tuple[tuple[str, int], ...]:
-    """The options of the gRPC server towards clients, under gRPC's names."""
-    return (
-        ("grpc.max_concurrent_streams", min(given["max_concurrent_streams"], 2**31 - 1)),
-        ("grpc.max_receive_message_length", -1),  # the members limit the size of messages
-        ("grpc.max_send_message_length", -1),
-        ("grpc.http2.min_ping_interval_without_data_ms", given["grpc_keepalive_min_time"]),
-        ("grpc.http2.max_ping_strikes", 0 if not given["grpc_keepalive_min_time"] else 2),
-        ("grpc.keepalive_permit_without_calls", 1),
-        ("grpc.keepalive_time_ms", given["grpc_keepalive_interval"] or 2**31 - 1),
-        ("grpc.keepalive_timeout_ms", given["grpc_keepalive_timeout"]),
+def _limits(given: dict[str, Any]) -> Limits:
+    """The limits of a client's connection. A message that could not be sent on is refused at its arrival."""
+    usual, message_bytes = Limits(), _size(given["max_send_bytes"])
+    ping_min_s = given["grpc_keepalive_min_time"] / 1000
+    return Limits(
+        message_bytes_max=message_bytes,
+        partial_bytes_max=max(usual.partial_bytes_max, 2 * message_bytes),
+        concurrent_streams_max=_size(given["max_concurrent_streams"]),
+        ping_min_time_s=ping_min_s,
+        idle_ping_min_time_s=ping_min_s,
+        keepalive_interval_s=given["grpc_keepalive_interval"] / 1000 or inf,
+        keepalive_timeout_s=given["grpc_keepalive_timeout"] / 1000,
     )
+
+
+def _size(limit: int) -> int:
+    """A limit that gRPC can express; 0 and less mean none."""
+    return limit if 0 < limit < RECEIVE_BYTES_MAX else RECEIVE_BYTES_MAX
 
 
 def _run(name: str, serving: Coroutine[Any, Any, None], level: str = "info") -> None:

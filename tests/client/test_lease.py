@@ -9,7 +9,7 @@ import pytest
 from quorate.client.connection import Connection
 from quorate.client.errors import UNAVAILABLE, ConnectError, LeaseExpiredError, OutcomeUnknownError
 from quorate.client.lease import AsyncLease
-from quorate.client.transport.attempts import FOREVER
+from quorate.client.transport.pool import FOREVER
 from quorate.proto import rpc_pb2 as rpc
 
 

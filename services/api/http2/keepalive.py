@@ -7,7 +7,6 @@ from quorate.api.http2.frames import ConnectionFailure
 from quorate.api.http2.limits import Limits
 
 PING_STRIKES_MAX: Final = 2
-IDLE_PING_MIN_S: Final = 7_200.0  # between pings on a connection without streams
 
 OUR_PING: Final = b"keepaliv"
 DRAIN_PING: Final = b"draining"
@@ -20,7 +19,7 @@ class Keepalive:
 
     def __init__(self, limits: Limits, now: float) -> None:
         self._limits = limits
-        self._last_ping = -IDLE_PING_MIN_S
+        self._last_ping = -limits.idle_ping_min_time_s
         self._strikes = 0
         self.received_at = now  # when the peer last sent anything
         self.probed_at: float | None = None  # when this server's unanswered ping was sent
@@ -31,7 +30,8 @@ class Keepalive:
         A ping after the server has sent something is always allowed, as clients measure bandwidth with such pings. The
         rule is gRPC's proposal A8 with etcd's minimum time.
         """
-        early_before = self._last_ping + (self._limits.ping_min_time_s if has_streams else IDLE_PING_MIN_S)
+        limits = self._limits
+        early_before = self._last_ping + (limits.ping_min_time_s if has_streams else limits.idle_ping_min_time_s)
         self._last_ping = now
         if answered:
             self._strikes = 0

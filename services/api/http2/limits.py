@@ -20,6 +20,7 @@ class Limits:
     send_low_bytes: int = 256 << 10  # and is writable again below this
     polices_pings: bool = True  # disconnect clients that ping too often
     ping_min_time_s: float = 5.0  # etcd: --grpc-keepalive-min-time
+    idle_ping_min_time_s: float = 7200.0  # the same for a connection without streams
     keepalive_interval_s: float = 7200.0  # etcd: --grpc-keepalive-interval
     keepalive_timeout_s: float = 20.0  # etcd: --grpc-keepalive-timeout
 

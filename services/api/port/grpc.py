@@ -14,12 +14,12 @@ from collections import deque
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, cast
+from typing import Final, Protocol, cast
 
 from quorate.api.calls import faults
 from quorate.api.calls.counters import Tally, Traffic
-from quorate.api.calls.dispatch import NO_CONTEXT, Calls, Context, Route
-from quorate.api.calls.protocols import CallStream, Cancel, accepting_parts
+from quorate.api.calls.dispatch import NO_CONTEXT, Context, Responses, Route, StreamRoute
+from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone, accepting_parts
 from quorate.api.http.asgi import App
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
@@ -42,6 +42,27 @@ EVENT_BYTES: Final = 512
 log = logs.named("api")
 
 
+class Dispatcher(Protocol):
+    """The calls behind a port: those of a member (`dispatch.Calls`, which describes the methods) or of the proxy."""
+
+    has_joined: bool
+
+    @property
+    def routes(self) -> Mapping[str, Route]: ...
+    @property
+    def streams(self) -> Mapping[str, StreamRoute]: ...
+    @property
+    def tallies(self) -> Mapping[str, Tally]: ...
+    def start(
+        self, route: Route, body: bytes, context: Context, done: Done, expires_at: float | None
+    ) -> Cancel | None: ...
+    def open(
+        self, route: StreamRoute, context: Context, responses: Responses, done: StreamDone, expires_at: float | None
+    ) -> CallStream: ...
+    def unknown(self, method: str) -> EtcdError: ...
+    def end_lasting(self) -> None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class Offer:
     """The services of one listening socket over HTTP/2."""
@@ -57,7 +78,7 @@ class Offer:
 class GrpcServer:
     """State shared by all gRPC connections of a worker."""
 
-    def __init__(self, calls: Calls, limits: Limits) -> None:
+    def __init__(self, calls: Dispatcher, limits: Limits) -> None:
         self.calls = calls
         self.limits = limits
         self.unary = frozenset(method.encode() for method in calls.routes)

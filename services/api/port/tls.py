@@ -38,9 +38,9 @@ MakeProtocol = Callable[[str], asyncio.Protocol]
 class TlsPort:
     """State shared by the TLS connections of a worker: certificates, refused clients, handshakes in progress."""
 
-    def __init__(self, files: TlsFiles) -> None:
+    def __init__(self, files: TlsFiles, alpn: list[str] = ALPN) -> None:
         """Raises OSError, ssl.SSLError or ValueError if the files are not usable."""
-        self.context = contexts.server_context(files, ALPN)
+        self.context = contexts.server_context(files, alpn)
         self.refusals = Refusals(log, "rejected connection on client endpoint")
         self.handshakes: dict[Encrypted, None] = {}  # oldest first
         self._files = files

@@ -18,7 +18,7 @@ from typing import Final
 from quorate.client import errors
 from quorate.client.errors import ConnectError, EtcdError, LateError, OutcomeUnknownError
 from quorate.client.transport.channel import Lost, is_transient
-from quorate.client.transport.pool import Link, Pool
+from quorate.client.transport.pool import Link, Pool, seconds_until
 
 RETRY_S: Final = 0.025  # between two attempts, plus or minus a tenth; as etcd's client
 DOUBLES_AFTER: Final = 80  # attempts, so that a long outage is not met with 40 calls a second
@@ -26,7 +26,6 @@ DOUBLINGS_MAX: Final = 4
 SHARE_S_MAX: Final = 1.5  # of one endpoint, before another is asked as well
 FRESH_S: Final = 0.3  # after its last data, a connection counts as alive for this long
 PING_S: Final = 1.0
-FOREVER: Final = float("inf")
 
 LOST_CODES: Final = frozenset({errors.UNAVAILABLE, errors.DEADLINE_EXCEEDED, errors.CANCELLED})
 
@@ -39,11 +38,6 @@ class Request:
     body: bytes
     metadata: tuple[tuple[str, str], ...]
     is_stream: bool = False  # the first answer counts; the server may keep the call open behind it
-
-
-def seconds_until(deadline: float) -> float | None:
-    """The time that is left, for `asyncio.timeout`; None if there is no deadline."""
-    return None if deadline == FOREVER else max(deadline - time.monotonic(), 0.0)
 
 
 async def read(pool: Pool, request: Request, deadline: float) -> bytes:

@@ -79,6 +79,14 @@ class Call:
         """Send a message; `ends` marks the last one."""
         self._channel.send(self.stream_id, b"\0" + len(message).to_bytes(4) + message, ends)
 
+    async def drain(self) -> None:
+        """Wait until the server's windows have admitted all messages, or the call is over."""
+        await self._channel.drain(self.stream_id)
+
+    def half_close(self) -> None:
+        """Signal the end of the messages."""
+        self._channel.send(self.stream_id, b"", ends=True)
+
     async def receive(self) -> bytes | None:
         """The next message; None at the end; EtcdError if the call failed."""
         while not self._messages:
@@ -106,11 +114,11 @@ class Call:
             pass
         return message
 
-    def cancel(self) -> None:
-        """Cancel the call. If it is still open, the server is notified."""
+    def cancel(self, error: EtcdError | None = None) -> None:
+        """Cancel the call, with this error for its reader. If it is still open, the server is notified."""
         if self._ended is False:
             self._channel.forget(self.stream_id, reset=True)
-            self.end(EtcdError(errors.CANCELLED, "the call was cancelled"))
+            self.end(error or EtcdError(errors.CANCELLED, "the call was cancelled"))
 
     def abandon(self) -> None:
         """Cancel the call when its owner is garbage-collected, in any thread."""
@@ -125,14 +133,12 @@ class Call:
             end = PREFIX_BYTES + int.from_bytes(self._partial[1:PREFIX_BYTES])
             if end - PREFIX_BYTES > self._channel.receive_bytes_max:
                 text = f"Received message larger than max ({end - PREFIX_BYTES} vs. {self._channel.receive_bytes_max})"
-                self._channel.forget(self.stream_id, reset=True)
-                self.end(EtcdError(errors.RESOURCE_EXHAUSTED, text))
+                self.cancel(EtcdError(errors.RESOURCE_EXHAUSTED, text))
                 return
             if len(self._partial) < end:
                 break
             if self._partial[0]:
-                self._channel.forget(self.stream_id, reset=True)
-                self.end(EtcdError(errors.INTERNAL, "the server compressed an answer, which nobody asked for"))
+                self.cancel(EtcdError(errors.INTERNAL, "the server compressed an answer, which nobody asked for"))
                 return
             self._messages.append(bytes(self._partial[PREFIX_BYTES:end]))
             del self._partial[:end]
@@ -230,13 +236,19 @@ class Channel(asyncio.Protocol):
         if self._keepalive is None:
             self._check_keepalive()
         if self._session.is_exhausted:
-            self._retire("all its streams are used up")
+            self.retire("all its streams are used up")
         return call
 
     def send(self, stream_id: int, data: bytes, ends: bool) -> None:
         """Send bytes of a call's message."""
         self._session.send(stream_id, data, ends)
         self._flush()
+
+    async def drain(self, stream_id: int) -> None:
+        """Wait until a call has no unsent bytes."""
+        while stream_id in self._calls and self._session.has_unsent(stream_id):
+            self._probes.append(probe := self.loop.create_future())
+            await probe
 
     def consumed(self, stream_id: int, size: int) -> None:
         """Record that a call's reader has consumed this many bytes."""
@@ -323,7 +335,7 @@ class Channel(asyncio.Protocol):
                     call.reset(code)
             case GoAway(last_stream_id, code, text):
                 self._goaway_text = text
-                self._retire(f"the server takes no more calls{f': {text}' if text else ''}")
+                self.retire(f"the server takes no more calls{f': {text}' if text else ''}")
                 for stream_id in [each for each in self._calls if each > last_stream_id]:
                     call = self._calls[stream_id]
                     self.forget(stream_id)
@@ -336,7 +348,7 @@ class Channel(asyncio.Protocol):
                 if not self.opened.done():
                     self.opened.set_result(None)
 
-    def _retire(self, reason: str) -> None:
+    def retire(self, reason: str) -> None:
         """Accept no new calls, and close when the open ones are finished."""
         self.is_open = False
         self._reason = reason

@@ -89,7 +89,7 @@ def header_block(fields: tuple[tuple[str, str], ...]) -> bytes:
     """Encode headers as literals that enter no dynamic table; blocks may be concatenated."""
     parts: list[bytes] = []
     for name, value in fields:
-        octets, text = name.encode("ascii"), value.encode()
+        octets, text = name.encode("ascii"), value.encode(errors="surrogateescape")
         parts += (b"\x10", _length(len(octets)), octets, _length(len(text)), text)
     return b"".join(parts)
 
@@ -166,6 +166,10 @@ class Session:
             stream.unsent.append(payload)
             stream.ends = ends
             self._flush(stream_id, stream)
+
+    def has_unsent(self, stream_id: int) -> bool:
+        """Whether bytes of a stream wait for a window."""
+        return stream_id in self._streams and bool(self._streams[stream_id].unsent)
 
     def close(self, stream_id: int, reset: bool) -> None:
         """Remove a stream; with `reset` the server is told to cancel it."""

@@ -17,18 +17,25 @@ import ssl
 import time
 import weakref
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from typing import Final
 
 from quorate.client.endpoints import ChannelOptions, Endpoint
 from quorate.client.errors import ClosedError, ConnectError
 from quorate.client.tls import RenewedContext, TlsFiles, explain
-from quorate.client.transport.channel import Channel, connect
+from quorate.client.transport.channel import Call, Channel, Lost, connect
 
 STAGGER_S: Final = 0.25  # between connecting to one endpoint and the next: RFC 8305
 PAUSE_S_MIN: Final = 0.025
 PAUSE_S_MAX: Final = 1.0
 DEMOTION_S: Final = 5.0
+FOREVER: Final = float("inf")
 log: Final = logging.getLogger("quorate.client")
+
+
+def seconds_until(deadline: float) -> float | None:
+    """The time that is left, for `asyncio.timeout`; None if there is no deadline."""
+    return None if deadline == FOREVER else max(deadline - time.monotonic(), 0.0)
 
 
 class Link:
@@ -129,7 +136,30 @@ class Pool:
             if time.monotonic() >= deadline and not any(link.ready for link in self.links):
                 raise ConnectError(self.reasons())
 
-    async def for_stream(self, link: Link) -> Channel | None:
+    async def stream(self, path: str, metadata: tuple[tuple[str, str], ...], deadline: float) -> Call:
+        """Start a long call at the next endpoint. The deadline limits only the start; errors as from `next`."""
+        try:
+            while True:
+                link = await self.next(deadline)
+                async with asyncio.timeout(seconds_until(deadline)):
+                    if (channel := await self._for_stream(link)) is not None:
+                        with suppress(Lost):  # it was lost just now
+                            return await channel.call(path, metadata)
+                    await asyncio.sleep(PAUSE_S_MIN)
+        except TimeoutError:
+            raise ConnectError(self.reasons()) from None
+
+    def replace(self, endpoints: Sequence[Endpoint]) -> None:
+        """Use these endpoints from now on. Connections to the others close after their last call."""
+        former = {link.endpoint: link for link in self.links}
+        self.links = [former.pop(endpoint) if endpoint in former else Link(endpoint) for endpoint in endpoints]
+        for link in former.values():
+            if link.dialling is not None:
+                link.dialling.cancel()
+            for channel in filter(None, (link.channel, *link.further)):
+                channel.retire("the endpoint is no longer in use")
+
+    async def _for_stream(self, link: Link) -> Channel | None:
         """A connection to the link's endpoint with room for a long stream; None if a further one cannot be opened."""
         async with link.extending:
             if (first := link.ready) is None or first.calls < first.calls_max // 2:
@@ -208,7 +238,7 @@ class Pool:
         now = time.monotonic()
         if awaited is None:
             until = min([until, *(link.dial_at for link in self.links if link.dialling is None and not link.ready)])
-        left_s = None if until == float("inf") else max(until - now, 0.0) + 0.001
+        left_s = None if until == FOREVER else max(until - now, 0.0) + 0.001
         if dialling:
             done, _ = await asyncio.wait(dialling, timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
             for dialled in done:

@@ -38,7 +38,7 @@ class Interval:
 
 
 @dataclass(slots=True, eq=False)
-class Kept:
+class Entry:
     """The answer to one question; None until it has arrived."""
 
     interval: Interval
@@ -50,7 +50,7 @@ class Cache:
     """Answers by question. `now_s` is any clock that never goes back."""
 
     def __init__(self) -> None:
-        self._kept: dict[Hashable, Kept] = {}  # the oldest first
+        self._kept: dict[Hashable, Entry] = {}  # the oldest first
         self._bytes = 0
         self.hits = 0
         self.misses = 0
@@ -58,9 +58,9 @@ class Cache:
     def __len__(self) -> int:
         return len(self._kept)
 
-    def get(self, question: Hashable, now_s: float) -> bytes | None:
+    def get(self, cache_key: Hashable, now_s: float) -> bytes | None:
         """The answer, if there is one that is young enough."""
-        kept = self._kept.get(question)
+        kept = self._kept.get(cache_key)
         answer = kept.answer if kept is not None and now_s < kept.until_s else None
         if answer is None:
             self.misses += 1
@@ -68,20 +68,20 @@ class Cache:
             self.hits += 1
         return answer
 
-    def begin(self, question: Hashable, interval: Interval, now_s: float) -> Kept:
+    def begin(self, cache_key: Hashable, interval: Interval, now_s: float) -> Entry:
         """Register a question before it is sent. Pass the result to `finish`."""
-        self._remove(question)
+        self._remove(cache_key)
         while self._kept:
             oldest, kept = next(iter(self._kept.items()))
             if now_s < kept.until_s and len(self._kept) < ANSWERS_MAX:
                 break
             self._remove(oldest)
-        begun = self._kept[question] = Kept(interval, now_s + AGE_S)
+        begun = self._kept[cache_key] = Entry(interval, now_s + AGE_S)
         return begun
 
-    def finish(self, question: Hashable, begun: Kept, answer: bytes) -> None:
+    def finish(self, cache_key: Hashable, begun: Entry, answer: bytes) -> None:
         """Keep the answer, unless a write has removed the question meanwhile."""
-        if self._kept.get(question) is not begun:
+        if self._kept.get(cache_key) is not begun:
             return
         begun.answer = answer
         self._bytes += len(answer)
@@ -90,17 +90,17 @@ class Cache:
 
     def invalidate(self, *changed: Interval) -> None:
         """Remove the answers that a write of these keys may change."""
-        for question, kept in list(self._kept.items()):
+        for cache_key, kept in list(self._kept.items()):
             if any(kept.interval.overlaps(interval) for interval in changed):
-                self._remove(question)
+                self._remove(cache_key)
 
     def clear(self) -> None:
         """Remove all answers."""
         self._kept.clear()
         self._bytes = 0
 
-    def _remove(self, question: Hashable) -> None:
-        kept = self._kept.pop(question, None)
+    def _remove(self, cache_key: Hashable) -> None:
+        kept = self._kept.pop(cache_key, None)
         if kept is not None and kept.answer is not None:
             self._bytes -= len(kept.answer)
 

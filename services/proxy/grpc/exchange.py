@@ -6,114 +6,97 @@ may change a kept answer, and for watches.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from typing import Any, Final
-
-import grpc
-from google.protobuf.message import DecodeError
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from typing import Final
 
 from quorate.client import methods
-from quorate.client.errors import NoEndpointsError
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.grpc.cache import Cache, Interval, written_by
-from quorate.proxy.grpc.metrics import Figures, Tallies
+from quorate.proxy.grpc.metrics import Metrics
 from quorate.proxy.grpc.namespace import Rewriter
-from quorate.proxy.grpc.sources import WATCH
-from quorate.proxy.grpc.upstream import READS, Metadata, Upstream, failed
+from quorate.proxy.grpc.upstream import READS, Headers, Upstream
 from quorate.proxy.grpc.watches import Watches
-from quorate.wire.errors import MALFORMED_REQUEST, CallFailed, Code
 
 UNCHANGED: Final = Rewriter(bytes, bytes)
-IDENTITY: Final = ("authorization", "token", "hasleader")  # the metadata that decides what a caller may see
 
 Local = Callable[[bytes], Awaitable[bytes]]  # a method the proxy answers itself
 
 
 class Exchange:
-    """All calls. CallFailed has the code and the text for the client."""
+    """All calls. They raise CallFailed, or DecodeError for an unreadable request."""
 
     def __init__(
-        self,
-        upstream: Upstream,
-        rewriters: Mapping[str, Rewriter],
-        local: Mapping[str, Local],
-        tallies: Tallies,
-        *,
-        is_ordered: bool = False,
+        self, upstream: Upstream, rewriters: Mapping[str, Rewriter], local: Mapping[str, Local], *, is_ordered: bool
     ) -> None:
         """`is_ordered`: a serializable read never returns an older state than the previous one."""
         self._upstream = upstream
         self._rewriters = rewriters
         self._local = local
-        self._tallies = tallies
         self._is_ordered = is_ordered
         self._newest = 0  # revision of the serializable reads
         self._cache = Cache()
         self._watches = Watches(upstream)
-        tallies.registry.register(Figures(self._cache, self._watches))
+        self.metrics = Metrics(self._cache, self._watches)
 
-    async def ask(self, path: str, request: bytes, metadata: Metadata, timeout_s: float | None) -> bytes:
+    async def unary(self, path: str, request: bytes, headers: Headers, timeout_s: float | None) -> bytes:
         """The answer to a unary call."""
-        with self._counted(path):
+        with self.metrics.call(path):
             if path in self._local:
                 return await self._local[path](request)
             if path == methods.RANGE.path:
-                return await self._read(request, metadata, timeout_s)
+                return await self._read(request, headers, timeout_s)
             if path in READS:
-                return await self._forward(path, request, metadata, timeout_s)
+                return await self._forward(path, request, headers, timeout_s)
             try:
-                return await self._forward(path, request, metadata, timeout_s)
+                return await self._forward(path, request, headers, timeout_s)
             finally:  # also after an error, as the write may have happened
                 self._forget(path, request)
 
-    async def converse(
-        self, path: str, requests: AsyncIterator[bytes], metadata: Metadata, timeout_s: float | None
-    ) -> AsyncGenerator[bytes, None]:
+    async def stream(self, path: str, headers: Headers, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The answers to a stream of requests."""
         rewriter = self._rewriters.get(path, UNCHANGED)
         inward = (rewriter.request(request) async for request in requests)
-        with self._counted(path):
-            if path == WATCH:
-                answers = self._watches.converse(inward, identity(metadata))
+        with self.metrics.call(path):
+            if path == methods.WATCH_PATH:
+                answers = self._watches.stream(inward, _caller_of(headers))
             else:
-                answers = self._stream(path, inward, metadata, timeout_s)
+                answers = self._upstream.stream(path, inward, headers)
             async with contextlib.aclosing(answers):
                 async for answer in answers:
                     yield rewriter.answer(answer)
 
-    async def _forward(self, path: str, request: bytes, metadata: Metadata, timeout_s: float | None) -> bytes:
+    async def _forward(self, path: str, request: bytes, headers: Headers, timeout_s: float | None) -> bytes:
         rewriter = self._rewriters.get(path, UNCHANGED)
-        return rewriter.answer(await self._upstream.ask(path, rewriter.request(request), metadata, timeout_s))
+        return rewriter.answer(await self._upstream.forward(path, rewriter.request(request), headers, timeout_s))
 
-    async def _read(self, octets: bytes, metadata: Metadata, timeout_s: float | None) -> bytes:
+    async def _read(self, octets: bytes, headers: Headers, timeout_s: float | None) -> bytes:
         """Answer a Range. A serializable one may be answered from the cache."""
         path = methods.RANGE.path
         request = rpc.RangeRequest.FromString(octets)
-        caller = identity(metadata)
+        caller = _caller_of(headers)
         if not request.serializable or any(name == "hasleader" for name, _ in caller):
-            return await self._forward(path, octets, metadata, timeout_s)
+            return await self._forward(path, octets, headers, timeout_s)
         if self._is_ordered:
-            return await self._read_in_order(request, metadata, timeout_s)
-        question = octets, tuple(caller)
-        kept = self._cache.get(question, time.monotonic())
+            return await self._read_in_order(request, headers, timeout_s)
+        cache_key = octets, caller
+        kept = self._cache.get(cache_key, time.monotonic())
         if kept is not None:
             return kept
-        begun = self._cache.begin(question, Interval.of(request), time.monotonic())
-        answer = await self._forward(path, octets, metadata, timeout_s)
-        self._cache.finish(question, begun, answer)
+        begun = self._cache.begin(cache_key, Interval.of(request), time.monotonic())
+        answer = await self._forward(path, octets, headers, timeout_s)
+        self._cache.finish(cache_key, begun, answer)
         return answer
 
-    async def _read_in_order(self, request: rpc.RangeRequest, metadata: Metadata, timeout_s: float | None) -> bytes:
+    async def _read_in_order(self, request: rpc.RangeRequest, headers: Headers, timeout_s: float | None) -> bytes:
         """Answer a serializable Range, by the cluster if the member is behind an earlier answer."""
         path = methods.RANGE.path
-        answer = await self._forward(path, request.SerializeToString(), metadata, timeout_s)
+        answer = await self._forward(path, request.SerializeToString(), headers, timeout_s)
         revision = rpc.RangeResponse.FromString(answer).header.revision
         if revision < self._newest:
             request.serializable = False
-            return await self._forward(path, request.SerializeToString(), metadata, timeout_s)
+            return await self._forward(path, request.SerializeToString(), headers, timeout_s)
         self._newest = revision
         return answer
 
@@ -131,50 +114,7 @@ class Exchange:
             case _:
                 self._cache.clear()
 
-    async def _stream(
-        self, path: str, requests: AsyncIterator[bytes], metadata: Metadata, timeout_s: float | None
-    ) -> AsyncGenerator[bytes, None]:
-        call = await self._upstream.stream(path, metadata, timeout_s)
-        sending = asyncio.ensure_future(_send(requests, call))
-        try:
-            async for answer in call:
-                yield answer
-        finally:
-            sending.cancel()
-            call.cancel()
 
-    @contextlib.contextmanager
-    def _counted(self, path: str) -> Iterator[None]:
-        """Count a call, and convert its errors to CallFailed."""
-        with self._tallies.call(path) as outcome:
-            try:
-                yield
-            except (grpc.aio.AioRpcError, NoEndpointsError, DecodeError, CallFailed) as error:
-                failure = _failure(error)
-                outcome.code = Code(failure.error.code)
-                raise failure from None
-
-
-def _failure(error: grpc.aio.AioRpcError | NoEndpointsError | DecodeError | CallFailed) -> CallFailed:
-    match error:
-        case CallFailed():
-            return error
-        case DecodeError():
-            return CallFailed(MALFORMED_REQUEST)
-        case _:
-            return failed(error)
-
-
-async def _send(requests: AsyncIterator[bytes], call: Any) -> None:
-    """Forward requests until the upstream call ends. The task that reads the answers reports the error."""
-    try:
-        async for request in requests:
-            await call.write(request)
-        await call.done_writing()
-    except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-        return
-
-
-def identity(metadata: Metadata) -> Metadata:
+def _caller_of(headers: Headers) -> Headers:
     """The part of the metadata that decides what a caller may see."""
-    return sorted((name, value) for name, value in metadata if name in IDENTITY)
+    return tuple(sorted((name, value) for name, value in headers if name in ("authorization", "token", "hasleader")))

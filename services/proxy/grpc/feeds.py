@@ -19,7 +19,7 @@ KEPT_BYTES_MAX: Final = 16 * 1024  # of encoded events for each feed, as a proxy
 class Reader(Protocol):
     """The client of some watchers."""
 
-    def take(self, response: rpc.WatchResponse, encoded: bytes) -> None:
+    def deliver(self, response: rpc.WatchResponse, encoded: bytes) -> None:
         """Send a response. `encoded` has the id of the client's watcher, `response` has not."""
 
 
@@ -42,7 +42,7 @@ class Watcher:
         elif not (response.created or response.canceled) and response.header.revision < self.start - 1:
             return  # a progress notification that is older than this watcher
         # The fields of a message may come in any order, so the id is put last.
-        self.reader.take(response, encoded + rpc.WatchResponse(watch_id=self.watch_id).SerializeToString())
+        self.reader.deliver(response, encoded + rpc.WatchResponse(watch_id=self.watch_id).SerializeToString())
 
 
 class Feed:

@@ -4,61 +4,50 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 
+from google.protobuf.message import DecodeError
 from prometheus_client import CollectorRegistry, Counter, PlatformCollector, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from quorate.api.calls import faults
 from quorate.proxy.grpc.cache import Cache
 from quorate.proxy.grpc.watches import Watches
-from quorate.wire.errors import Code
+from quorate.wire.errors import CallFailed, Code
 
 
-@dataclass(slots=True)
-class Outcome:
-    """How a call ended."""
-
-    code: Code = Code.OK
-
-
-class Tallies:
-    """Counters of one process, and the registry they are in."""
-
-    def __init__(self) -> None:
-        self.registry = CollectorRegistry()
-        ProcessCollector(registry=self.registry)
-        PlatformCollector(registry=self.registry)
-        labels = ["grpc_service", "grpc_method"]
-        self._started = Counter("grpc_server_started", "Calls begun.", labels, registry=self.registry)
-        self._handled = Counter("grpc_server_handled", "Calls ended.", [*labels, "grpc_code"], registry=self.registry)
-
-    @contextmanager
-    def call(self, path: str) -> Iterator[Outcome]:
-        """Count a call for the duration of the block. If no outcome was set, an exception counts as a cancellation."""
-        service, _, method = path.strip("/").partition("/")
-        self._started.labels(service, method).inc()
-        outcome = Outcome()
-        try:
-            yield outcome
-        except BaseException:
-            if outcome.code is Code.OK:
-                outcome.code = Code.CANCELLED
-            raise
-        finally:
-            self._handled.labels(service, method, outcome.code.go_name).inc()
-
-    def render(self) -> bytes:
-        """The metrics in Prometheus' text format."""
-        return generate_latest(self.registry)
-
-
-class Figures(Collector):
-    """Metrics that are read from the cache and the watches when they are asked for."""
+class Metrics(Collector):
+    """The counters of calls. The other metrics are read from the cache and the watches at each scrape."""
 
     def __init__(self, cache: Cache, watches: Watches) -> None:
         self._cache = cache
         self._watches = watches
+        self._registry = registry = CollectorRegistry()
+        ProcessCollector(registry=registry)
+        PlatformCollector(registry=registry)
+        labels = ["grpc_service", "grpc_method"]
+        self._started = Counter("grpc_server_started", "Calls begun.", labels, registry=registry)
+        self._handled = Counter("grpc_server_handled", "Calls ended.", [*labels, "grpc_code"], registry=registry)
+        registry.register(self)
+
+    @contextmanager
+    def call(self, path: str) -> Iterator[None]:
+        """Count a call for the duration of the block. Any other exception than its failure counts as a cancellation."""
+        service, _, method = path.strip("/").partition("/")
+        self._started.labels(service, method).inc()
+        code = Code.CANCELLED
+        try:
+            yield
+            code = Code.OK
+        except (CallFailed, DecodeError) as error:
+            code = faults.outcome(error).code
+            raise
+        finally:
+            self._handled.labels(service, method, code.go_name).inc()
+
+    def render(self) -> bytes:
+        """The metrics in Prometheus' text format."""
+        return generate_latest(self._registry)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of this moment; called by prometheus_client."""

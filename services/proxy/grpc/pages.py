@@ -8,24 +8,22 @@ import random
 import ssl
 from typing import Final
 
-import grpc
 from fastapi import FastAPI, Response
 from fastapi.responses import PlainTextResponse
 
-from quorate.client.errors import NoEndpointsError
 from quorate.client.methods import RANGE
 from quorate.client.tls import RenewedContext
 from quorate.node.check import open_directly
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.grpc.metrics import Tallies
+from quorate.proxy.grpc.metrics import Metrics
 from quorate.proxy.grpc.upstream import Upstream
+from quorate.wire.errors import CallFailed, Code
 
-HEALTH_S: Final = 5.0
 METRICS_S: Final = 10.0  # as long as Prometheus waits
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def application(upstream: Upstream, tallies: Tallies, context: RenewedContext) -> FastAPI:
+def application(upstream: Upstream, metrics: Metrics, context: RenewedContext) -> FastAPI:
     """The web application; `context` is used for endpoints with TLS."""
     pages = FastAPI(openapi_url=None)
 
@@ -35,7 +33,7 @@ def application(upstream: Upstream, tallies: Tallies, context: RenewedContext) -
         return _health(await _reason(upstream))
 
     @pages.get("/metrics")
-    async def metrics() -> Response:
+    async def member_metrics() -> Response:
         for endpoint in random.sample(upstream.endpoints, len(upstream.endpoints)):
             try:
                 text = await asyncio.to_thread(_fetch, endpoint, context.current())
@@ -46,7 +44,7 @@ def application(upstream: Upstream, tallies: Tallies, context: RenewedContext) -
 
     @pages.get("/proxy/metrics")
     async def own_metrics() -> Response:
-        return Response(tallies.render(), media_type=METRICS_TYPE)
+        return Response(metrics.render(), media_type=METRICS_TYPE)
 
     return pages
 
@@ -54,12 +52,10 @@ def application(upstream: Upstream, tallies: Tallies, context: RenewedContext) -
 async def _reason(upstream: Upstream) -> str:
     """Why the cluster is not healthy; empty if it answers a linearizable read, even with a permission error."""
     try:
-        await upstream.ask(RANGE.path, rpc.RangeRequest(key=b"a").SerializeToString(), [], HEALTH_S)
-    except NoEndpointsError as error:
-        return f"GET ERROR:{error.text}"
-    except grpc.aio.AioRpcError as error:
-        refused = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT)
-        return "" if error.code() in refused else f"GET ERROR:{error.details()}"
+        await upstream.call(RANGE, rpc.RangeRequest(key=b"a"))
+    except CallFailed as failed:
+        if failed.error.code not in (Code.PERMISSION_DENIED, Code.INVALID_ARGUMENT):
+            return f"GET ERROR:{failed.error.text}"
     return ""
 
 

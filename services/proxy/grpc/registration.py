@@ -5,21 +5,20 @@ from __future__ import annotations
 import asyncio
 import json
 import socket
+from collections.abc import AsyncIterator
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Final
 
-import grpc
-
-from quorate.client.errors import NoEndpointsError
-from quorate.client.methods import LEASE_GRANT, LEASE_KEEP_ALIVE_PATH, PUT, RANGE
+from quorate.client.methods import LEASE_GRANT, LEASE_KEEP_ALIVE, PUT, RANGE
 from quorate.client.ranges import prefix_range
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.grpc.upstream import Upstream
+from quorate.proxy.grpc.upstream import OWN_CALL_S, Upstream
+from quorate.wire.errors import CallFailed
 
 log = logs.named("registration")
 
-ASK_S: Final = 5.0
 RETRY_S: Final = 1.0
 
 
@@ -49,45 +48,36 @@ async def stay_registered(upstream: Upstream, registration: Registration) -> Non
         try:
             await _register(upstream, registration)
             log.warn("lost the registration; registering again", address=registration.address)
-        except (grpc.aio.AioRpcError, NoEndpointsError) as error:
+        except CallFailed as error:
             log.warn("failed to register", address=registration.address, error=str(error))
         await asyncio.sleep(RETRY_S)
 
 
 async def _register(upstream: Upstream, registration: Registration) -> None:
     """Register and renew the lease. Returns when the lease has expired."""
-    grant = rpc.LeaseGrantRequest(TTL=registration.ttl_s).SerializeToString()
-    answer = await upstream.ask(LEASE_GRANT.path, grant, [], ASK_S)
-    lease = rpc.LeaseGrantResponse.FromString(answer)
-    put = rpc.PutRequest(key=registration.key, value=registration.value, lease=lease.ID)
-    await upstream.ask(PUT.path, put.SerializeToString(), [], ASK_S)
+    lease = await upstream.call(LEASE_GRANT, rpc.LeaseGrantRequest(TTL=registration.ttl_s))
+    await upstream.call(PUT, rpc.PutRequest(key=registration.key, value=registration.value, lease=lease.ID))
     log.info("registered", key=registration.key.decode(errors="replace"), ttl=registration.ttl_s)
-    renewal = rpc.LeaseKeepAliveRequest(ID=lease.ID).SerializeToString()
-    call = await upstream.stream(LEASE_KEEP_ALIVE_PATH, [], None)
-    try:
+
+    async def renewals() -> AsyncIterator[bytes]:
         while True:
-            await call.write(renewal)
-            octets = await asyncio.wait_for(call.read(), ASK_S)
-            if octets is grpc.aio.EOF or rpc.LeaseKeepAliveResponse.FromString(octets).TTL <= 0:
-                return
+            yield rpc.LeaseKeepAliveRequest(ID=lease.ID).SerializeToString()
             await asyncio.sleep(lease.TTL / 3)
-    except TimeoutError:
-        return
-    finally:
-        call.cancel()
+
+    with suppress(TimeoutError, StopAsyncIteration):
+        async with aclosing(upstream.stream(LEASE_KEEP_ALIVE.path, renewals(), ())) as answers:
+            while True:
+                async with asyncio.timeout(lease.TTL / 3 + OWN_CALL_S):
+                    if LEASE_KEEP_ALIVE.decode(await anext(answers)).TTL <= 0:
+                        return
 
 
 async def listed(upstream: Upstream, registration: Registration) -> bytes:
-    """The answer to MemberList: all registered proxies, or only this one, so that clients never bypass the proxies.
-
-    Raises grpc.aio.AioRpcError or NoEndpointsError.
-    """
+    """The answer to MemberList: all registered proxies, or only this one, so that clients never bypass the proxies."""
     members = []
     if registration.prefix:
         key, range_end = prefix_range(registration.namespace + f"{registration.prefix}/".encode())
-        request = rpc.RangeRequest(key=key, range_end=range_end).SerializeToString()
-        found = rpc.RangeResponse.FromString(await upstream.ask(RANGE.path, request, [], ASK_S))
-        for kv in found.kvs:
+        for kv in (await upstream.call(RANGE, rpc.RangeRequest(key=key, range_end=range_end))).kvs:
             endpoint = json.loads(kv.value)
             name = json.loads(endpoint.get("Metadata") or "{}").get("name", "")
             members.append(rpc.Member(name=name, clientURLs=[endpoint["Addr"]]))

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
 from typing import Any, Final, Protocol
 
-import grpc
-
-from quorate.client.errors import NoEndpointsError
+from quorate.client.methods import WATCH_PATH
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.grpc.feeds import KEPT_BYTES_MAX, Feed, Reader, Watcher
-from quorate.proxy.grpc.upstream import Metadata, Upstream, failed
+from quorate.proxy.grpc.upstream import Headers, Upstream
 from quorate.wire.errors import CallFailed, Code
 
-WATCH: Final = "/etcdserverpb.Watch/Watch"
 INVALID_WATCH_ID: Final = -1
 ENDED: Final = "the member ended the watch stream"
 
@@ -36,21 +33,20 @@ class Source:
     """The feeds on one stream."""
 
     def __init__(
-        self, upstream: Upstream, metadata: Metadata, has_room: Callable[[], Awaitable[object]] | None = None
+        self, upstream: Upstream, headers: Headers, writable: Callable[[], Awaitable[object]] | None = None
     ) -> None:
-        """`has_room` returns when the client can accept the next response. Without it, responses are read at once."""
+        """`writable` returns when the client can accept the next response. Without it, responses are read at once."""
         self.is_over = False
         self.events_merged = 0  # responses with events that were copied instead of sent by a member
         self._upstream = upstream
-        self._metadata = metadata
-        self._has_room = has_room
-        self._kept_bytes_max = KEPT_BYTES_MAX if has_room is None else 0  # events are kept for clients that join later
+        self._headers = headers
+        self._writable = writable
+        self._kept_bytes_max = KEPT_BYTES_MAX if writable is None else 0  # events are kept for clients that join later
         self._feeds: dict[int, Feed] = {}
         self._by_form: dict[bytes, Feed] = {}
         self._last_number = 0
         self._opening: dict[Feed, tuple[int, Opened]] = {}  # in the order of the member's next answers
-        self._requests: deque[rpc.WatchRequest] = deque()
-        self._news = asyncio.Event()
+        self._requests: asyncio.Queue[rpc.WatchRequest] = asyncio.Queue()
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     @property
@@ -78,7 +74,7 @@ class Source:
         self._opening[feed] = start, opened
         create = rpc.WatchCreateRequest.FromString(form)
         create.start_revision, create.watch_id = start, feed.number
-        self._ask(rpc.WatchRequest(create_request=create))
+        self._requests.put_nowait(rpc.WatchRequest(create_request=create))
         return feed, opened
 
     def leave(self, feed: Feed, watcher: Watcher) -> None:
@@ -86,15 +82,11 @@ class Source:
         feed.watchers.pop(watcher, None)
         if not feed.watchers and self._feeds.get(feed.number) is feed:
             self._remove(feed)
-            self._ask(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=feed.number)))
+            self._requests.put_nowait(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=feed.number)))
 
     def request_progress(self) -> None:
         """Request a progress notification for all clients."""
-        self._ask(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
-
-    def _ask(self, request: rpc.WatchRequest) -> None:
-        self._requests.append(request)
-        self._news.set()
+        self._requests.put_nowait(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
 
     def _remove(self, feed: Feed) -> None:
         del self._feeds[feed.number]
@@ -105,23 +97,17 @@ class Source:
             self._task.cancel()
 
     async def _run(self) -> None:
-        call = sending = None
         failure = CallFailed.of(Code.UNAVAILABLE, ENDED)
         try:
-            call = await self._upstream.stream(WATCH, self._metadata, None)
-            sending = asyncio.ensure_future(self._send(call))
-            async for octets in call:
-                self._take(rpc.WatchResponse.FromString(octets))
-                if self._has_room is not None:
-                    await self._has_room()
-        except (grpc.aio.AioRpcError, NoEndpointsError) as error:
-            failure = failed(error)
+            async with aclosing(self._upstream.stream(WATCH_PATH, self._encoded(), self._headers)) as responses:
+                async for octets in responses:
+                    self._handle(rpc.WatchResponse.FromString(octets))
+                    if self._writable is not None:
+                        await self._writable()
+        except CallFailed as error:
+            failure = error
         finally:
             self.is_over = True
-            if sending is not None:
-                sending.cancel()
-            if call is not None:
-                call.cancel()
             for client in self._clients():
                 client.end(failure)
             self._feeds.clear()
@@ -129,17 +115,11 @@ class Source:
             for _, opened in self._opening.values():
                 opened.cancel()
 
-    async def _send(self, call: Any) -> None:
-        try:
-            while True:
-                await self._news.wait()
-                self._news.clear()
-                while self._requests:
-                    await call.write(self._requests.popleft().SerializeToString())
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            return  # the task that reads the answers reports the error
+    async def _encoded(self) -> AsyncIterator[bytes]:
+        while True:
+            yield (await self._requests.get()).SerializeToString()
 
-    def _take(self, response: rpc.WatchResponse) -> None:
+    def _handle(self, response: rpc.WatchResponse) -> None:
         if response.created:
             self._begin(response)
         elif response.watch_id == INVALID_WATCH_ID:
@@ -163,7 +143,7 @@ class Source:
             feed.spread(response)
             return
         for watcher in feed.watchers:
-            watcher.reader.take(response, response.SerializeToString())
+            watcher.reader.deliver(response, response.SerializeToString())
         if feed.number in self._feeds:
             self._remove(feed)
 

@@ -1,7 +1,7 @@
 """Watch streams of clients, with one watcher at a member for all equal ones.
 
 ```
-client ── Conversation ──┬── shared Source ── member     watchers near the present, of all clients with this token
+client ── WatchStream ───┬── shared Source ── member     watchers near the present, of all clients with this token
                          └── own Source ───── member     watchers that have to catch up from history
 ```
 
@@ -20,18 +20,15 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import dataclass
 from typing import Final
 
-import grpc
-
 from quorate.api.calls import faults
-from quorate.client.errors import NoEndpointsError
 from quorate.client.methods import RANGE
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.grpc.feeds import Feed, Watcher
 from quorate.proxy.grpc.sources import INVALID_WATCH_ID, Source
-from quorate.proxy.grpc.upstream import Metadata, Upstream
+from quorate.proxy.grpc.upstream import Headers, Upstream
 from quorate.wire.errors import DUPLICATE_WATCH_ID, CallFailed, Code
 
-ASK_S: Final = 2.0
+HEADER_S: Final = 2.0
 BEHIND_MAX: Final = 1000  # revisions that a watcher on a shared source may have to catch up at its start
 WAITING_BYTES: Final = 1024 * 1024  # of answers for a client that does not read; its own source waits then
 WAITING_BYTES_MAX: Final = 16 * 1024 * 1024  # more than that ends its stream
@@ -43,30 +40,29 @@ class Watches:
 
     def __init__(self, upstream: Upstream) -> None:
         self.upstream = upstream
-        self._shared: dict[tuple[tuple[str, str | bytes], ...], Source] = {}
+        self._shared: dict[Headers, Source] = {}
         self._events_merged = 0  # on sources that are over
 
-    async def converse(self, requests: AsyncIterator[bytes], identity: Metadata) -> AsyncGenerator[bytes, None]:
-        """Serve one stream until its client leaves; CallFailed when it breaks. `identity` is the metadata that decides
+    async def stream(self, requests: AsyncIterator[bytes], caller: Headers) -> AsyncGenerator[bytes, None]:
+        """Serve one stream until its client leaves; CallFailed when it breaks. `caller` is the metadata that decides
         what a caller may see.
         """
-        conversation = Conversation(self, identity)
-        reading = asyncio.ensure_future(conversation.read(requests))
+        stream = WatchStream(self, caller)
+        reading = asyncio.ensure_future(stream.read(requests))
         try:
-            async for answer in conversation.answers():
+            async for answer in stream.answers():
                 yield answer
         finally:
             reading.cancel()
-            conversation.close()
+            stream.close()
 
-    def shared(self, identity: Metadata) -> Source:
-        """The source for all clients with this identity."""
-        key = tuple(identity)
+    def shared(self, caller: Headers) -> Source:
+        """The source for all clients with this metadata."""
         for over in [key for key, source in self._shared.items() if source.is_over]:
             self._events_merged += self._shared.pop(over).events_merged
-        if key not in self._shared:
-            self._shared[key] = Source(self.upstream, identity)
-        return self._shared[key]
+        if caller not in self._shared:
+            self._shared[caller] = Source(self.upstream, caller)
+        return self._shared[caller]
 
     @property
     def watchers_merged(self) -> int:
@@ -80,7 +76,7 @@ class Watches:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Subscription:
     """Where a watcher gets its events."""
 
     watcher: Watcher
@@ -88,23 +84,23 @@ class Place:
     source: Source
 
 
-class Conversation:
+class WatchStream:
     """One Watch stream of a client."""
 
-    def __init__(self, watches: Watches, identity: Metadata) -> None:
+    def __init__(self, watches: Watches, caller: Headers) -> None:
         self._watches = watches
-        self._identity = identity
+        self._caller = caller
         self._own: Source | None = None
-        self._places: dict[int, Place] = {}
+        self._subscriptions: dict[int, Subscription] = {}
         self._next_id = 0
         self._header = rpc.ResponseHeader()  # of the latest answer
         self._awaited: set[Source] = set()  # sources that have not reported their revision yet
         self._least: rpc.WatchResponse | None = None  # the lowest revision that the others have reached
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
-        self._news = asyncio.Event()
-        self._room = asyncio.Event()
-        self._room.set()
+        self._has_answers = asyncio.Event()
+        self._writable = asyncio.Event()
+        self._writable.set()
         self._failure: CallFailed | None = None
 
     # --- the client ----------------------------------------------------------------------------------------
@@ -120,20 +116,20 @@ class Conversation:
                     case "cancel_request":
                         self._cancel(request.cancel_request.watch_id)
                     case "progress_request":
-                        self._ask_progress()
+                        self._request_progress()
         except Exception as error:  # any fault here affects this stream only
             self.end(CallFailed(faults.outcome(error)))
 
     async def answers(self) -> AsyncIterator[bytes]:
         """The answers as they come; CallFailed when the stream breaks."""
         while True:
-            await self._news.wait()
-            self._news.clear()
+            await self._has_answers.wait()
+            self._has_answers.clear()
             while self._waiting:
                 answer = self._waiting.popleft()
                 self._waiting_bytes -= len(answer)
                 if self._waiting_bytes <= WAITING_BYTES:
-                    self._room.set()
+                    self._writable.set()
                 yield answer
             if self._failure is not None:
                 raise self._failure
@@ -141,22 +137,22 @@ class Conversation:
     def close(self) -> None:
         """Remove all watchers: the client has left or the stream has failed."""
         self._failure = self._failure or CallFailed.of(Code.CANCELLED, "")
-        for place in self._places.values():
-            place.source.leave(place.feed, place.watcher)
-        self._places.clear()
+        for subscription in self._subscriptions.values():
+            subscription.source.leave(subscription.feed, subscription.watcher)
+        self._subscriptions.clear()
 
     # --- the sources ---------------------------------------------------------------------------------------
 
-    def take(self, response: rpc.WatchResponse, encoded: bytes) -> None:
+    def deliver(self, response: rpc.WatchResponse, encoded: bytes) -> None:
         """Send a response."""
         if self._failure is not None:
             return
         self._header = response.header
         self._waiting.append(encoded)
         self._waiting_bytes += len(encoded)
-        self._news.set()
+        self._has_answers.set()
         if self._waiting_bytes > WAITING_BYTES:
-            self._room.clear()
+            self._writable.clear()
         if self._waiting_bytes > WAITING_BYTES_MAX:
             self.end(CallFailed.of(Code.UNAVAILABLE, TOO_SLOW))
 
@@ -168,18 +164,18 @@ class Conversation:
         if self._least is None or response.header.revision < self._least.header.revision:
             self._least = response
         if not self._awaited:
-            self.take(self._least, self._least.SerializeToString())
+            self.deliver(self._least, self._least.SerializeToString())
 
     def end(self, failure: CallFailed) -> None:
         """End the stream after the answers that are waiting."""
         self._failure = self._failure or failure
-        self._news.set()
+        self._has_answers.set()
 
     # --- requests ------------------------------------------------------------------------------------------
 
     async def _create(self, create: rpc.WatchCreateRequest) -> None:
-        now = await self._now(create)
-        if create.watch_id in self._places and create.watch_id:
+        now = await self._current_header(create)
+        if create.watch_id in self._subscriptions and create.watch_id:
             refusal = rpc.WatchResponse(
                 header=now or self._header,
                 watch_id=INVALID_WATCH_ID,
@@ -187,7 +183,7 @@ class Conversation:
                 canceled=True,
                 cancel_reason=DUPLICATE_WATCH_ID.text,
             )
-            self.take(refusal, refusal.SerializeToString())
+            self.deliver(refusal, refusal.SerializeToString())
             return
         watcher = Watcher(self, create.watch_id or self._free_id(), create.start_revision)
         start, create.start_revision, create.watch_id = create.start_revision, 0, 0
@@ -195,45 +191,47 @@ class Conversation:
         source = None
         if now is not None:
             watcher.start = watcher.start or now.revision + 1
-            shared = self._watches.shared(self._identity)
+            shared = self._watches.shared(self._caller)
             feed = await shared.find(form)
             if feed is not None and feed.has_since(watcher.start):
-                self._join(Place(watcher, feed, shared), now)
+                self._join(Subscription(watcher, feed, shared), now)
                 return
             # A member ignores the progress requests of a stream with a watcher that starts in the future.
             if feed is None and not shared.is_over and now.revision - BEHIND_MAX < watcher.start <= now.revision + 1:
                 source, start = shared, min(start, now.revision)
         await self._open(source or self._own_source(), form, watcher, start)
 
-    def _join(self, place: Place, now: rpc.ResponseHeader) -> None:
+    def _join(self, subscription: Subscription, now: rpc.ResponseHeader) -> None:
         """Add a watcher to a feed that other clients have opened."""
-        created = rpc.WatchResponse(header=now, watch_id=place.watcher.watch_id, created=True)
-        self.take(created, created.SerializeToString())
-        self._places[place.watcher.watch_id] = place
-        place.feed.join(place.watcher)
-        self._follow(place.source)
+        created = rpc.WatchResponse(header=now, watch_id=subscription.watcher.watch_id, created=True)
+        self.deliver(created, created.SerializeToString())
+        self._subscriptions[subscription.watcher.watch_id] = subscription
+        subscription.feed.join(subscription.watcher)
+        self._follow(subscription.source)
 
     async def _open(self, source: Source, form: bytes, watcher: Watcher, start: int) -> None:
         """Create a watcher at a member."""
         feed, opened = source.open(form, watcher, start)
-        self._places[watcher.watch_id] = Place(watcher, feed, source)
+        self._subscriptions[watcher.watch_id] = Subscription(watcher, feed, source)
         if (await opened).canceled:
-            del self._places[watcher.watch_id]
+            del self._subscriptions[watcher.watch_id]
             if watcher.watch_id == self._next_id - 1:
                 self._next_id -= 1  # a refused watcher takes no id
         else:
             self._follow(source)
 
     def _cancel(self, watch_id: int) -> None:
-        place = self._places.pop(watch_id, None)
-        if place is None:
+        subscription = self._subscriptions.pop(watch_id, None)
+        if subscription is None:
             return
-        place.source.leave(place.feed, place.watcher)
+        subscription.source.leave(subscription.feed, subscription.watcher)
         canceled = rpc.WatchResponse(header=self._header, watch_id=watch_id, canceled=True)
-        self.take(canceled, canceled.SerializeToString())
+        self.deliver(canceled, canceled.SerializeToString())
 
-    def _ask_progress(self) -> None:
-        self._awaited = {place.source for place in self._places.values() if not place.source.is_over}
+    def _request_progress(self) -> None:
+        self._awaited = {
+            subscription.source for subscription in self._subscriptions.values() if not subscription.source.is_over
+        }
         self._least = None
         for source in self._awaited:
             source.request_progress()
@@ -244,23 +242,22 @@ class Conversation:
             self._awaited.add(source)
             source.request_progress()
 
-    async def _now(self, create: rpc.WatchCreateRequest) -> rpc.ResponseHeader | None:
+    async def _current_header(self, create: rpc.WatchCreateRequest) -> rpc.ResponseHeader | None:
         """The store's current state, if the caller may read the range. Otherwise None: the member then rejects the
         watcher with the reason."""
         request = rpc.RangeRequest(key=create.key or b"\0", range_end=create.range_end, limit=1, count_only=True)
         try:
-            answer = await self._watches.upstream.ask(RANGE.path, request.SerializeToString(), self._identity, ASK_S)
-        except (grpc.aio.AioRpcError, NoEndpointsError):
+            return (await self._watches.upstream.call(RANGE, request, self._caller, HEADER_S)).header
+        except CallFailed:
             return None
-        return rpc.RangeResponse.FromString(answer).header
 
     def _free_id(self) -> int:
-        while self._next_id in self._places:
+        while self._next_id in self._subscriptions:
             self._next_id += 1
         self._next_id += 1
         return self._next_id - 1
 
     def _own_source(self) -> Source:
         if self._own is None or self._own.is_over:
-            self._own = Source(self._watches.upstream, self._identity, self._room.wait)
+            self._own = Source(self._watches.upstream, self._caller, self._writable.wait)
         return self._own

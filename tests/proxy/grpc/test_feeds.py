@@ -16,7 +16,7 @@ class Reader:
     def __init__(self) -> None:
         self.responses: list[rpc.WatchResponse] = []
 
-    def take(self, response: rpc.WatchResponse, encoded: bytes) -> None:
+    def deliver(self, response: rpc.WatchResponse, encoded: bytes) -> None:
         self.responses.append(rpc.WatchResponse.FromString(encoded))
 
     @property

@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import shutil
+import socket
 import subprocess
 from pathlib import Path
 
@@ -11,12 +12,14 @@ from click.testing import CliRunner
 
 from harness.nodes.proxies import command
 from harness.tls.authority import Authority
-from quorate.client.endpoints import ChannelOptions, parse_all
-from quorate.client.tls import TlsFiles
+from quorate.client.endpoints import ChannelOptions
+from quorate.client.methods import RANGE
+from quorate.client.tls import RenewedContext, TlsFiles
 from quorate.ctl import quorateutl
 from quorate.node.tls.certificates import Purpose, Subject
-from quorate.proxy.dialling import Channels, check_nameless
+from quorate.proxy.grpc.upstream import NamelessFiles, Upstream, check_nameless
 from quorate.testing.ports import free_port
+from quorate.wire.errors import CallFailed
 
 NAMELESS = Subject("", names=(("O", "proxy"),))
 LAYOUTS = {
@@ -59,13 +62,20 @@ def test_the_proxy_refuses_a_named_certificate_and_its_advice_gives_a_good_one(t
 def test_a_certificate_that_gets_a_name_after_the_start_is_not_used(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "cluster")
     own = authority.files("proxy", NAMELESS, Purpose.CLIENT)[:2]
-    endpoints = parse_all([f"https://127.0.0.1:{free_port()}" for _ in range(2)])
+    files = NamelessFiles(str(authority.ca_file), *own)
+    in_use = RenewedContext(files)
+    nameless = in_use.current()
 
     async def scenario() -> None:
-        channels = Channels(endpoints, TlsFiles(str(authority.ca_file), *own), ChannelOptions())
-        for named, path in zip(authority.files("root", Subject("root"), Purpose.CLIENT)[:2], own, strict=True):
-            shutil.copy(named, path)
-        assert channels.in_turn() == []
-        await channels.close()
+        with socket.create_server(("127.0.0.1", 0)) as member:
+            upstream = Upstream([f"https://127.0.0.1:{member.getsockname()[1]}"], files, ChannelOptions())
+            for named, path in zip(authority.files("root", Subject("root"), Purpose.CLIENT)[:2], own, strict=True):
+                shutil.copy(named, path)
+            with pytest.raises(CallFailed, match="no available endpoints"):
+                await upstream.forward(RANGE.path, b"", (), None)
+            member.setblocking(False)
+            with pytest.raises(BlockingIOError):
+                member.accept()
 
     asyncio.run(scenario())
+    assert in_use.current() is nameless
