@@ -9,18 +9,68 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, cast
 
 from quorate.node import logs
 from quorate.node.srv import Target
-from quorate.proxy.pipe import End
 
 log = logs.named("tcpproxy")
 
 DIAL_S: Final = 5.0
 WEIGHTLESS_ONE_IN: Final = 100  # of connections, one in this many uses records with weight 0 if others have a weight
+
+
+class End(asyncio.Protocol):
+    """One of two joined connections. Until the other one exists, it buffers what has arrived and stops reading."""
+
+    transport: asyncio.Transport
+
+    def __init__(self, on_connect: Callable[[End], None] = lambda _end: None) -> None:
+        self.has_ended = False
+        self._on_connect = on_connect
+        self._early = b""
+        self._other: End | None = None
+
+    def forward_to(self, other: End) -> None:
+        """Begin to send the data of this connection on the other one."""
+        self._other = other
+        if self._early:
+            other.transport.write(self._early)
+            self._early = b""
+        self.transport.resume_reading()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        self._on_connect(self)
+
+    def data_received(self, data: bytes) -> None:
+        if self._other is not None:
+            self._other.transport.write(data)
+            return
+        self._early += data
+        self.transport.pause_reading()  # not earlier: uvloop ignores it while a connection is being made
+
+    def eof_received(self) -> bool:
+        """Forward the end of the data. The other direction stays open."""
+        self.has_ended = True
+        if self._other is None or self._other.has_ended:
+            return False
+        self._other.transport.write_eof()
+        return True
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self._other is not None:
+            self._other.transport.close()
+
+    def pause_writing(self) -> None:
+        if self._other is not None:
+            self._other.transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        if self._other is not None:
+            self._other.transport.resume_reading()
 
 
 @dataclass(slots=True)
@@ -68,10 +118,9 @@ class TcpProxy:
 
     def accept(self) -> End:
         """Create the protocol for an incoming connection."""
-        return Incoming(self)
+        return End(self._connect)
 
-    def take(self, incoming: End) -> None:
-        """Connect an incoming connection to an address."""
+    def _connect(self, incoming: End) -> None:
         task = asyncio.get_running_loop().create_task(self._join(incoming))
         self._joining.add(task)
         task.add_done_callback(self._joining.discard)
@@ -82,30 +131,22 @@ class TcpProxy:
             await asyncio.sleep(self._retry_s)
             for remote in self._choice.remotes:
                 if not remote.is_active and (outgoing := await _dial(remote)) is not None:
-                    outgoing.close()
+                    outgoing.transport.close()
                     remote.is_active = True
                     log.info("activated", address=remote.address, interval=f"{self._retry_s:g}s")
 
     async def _join(self, incoming: End) -> None:
         while (remote := self._choice.next()) is not None:
             if (outgoing := await _dial(remote)) is not None:
-                incoming.join(outgoing)
+                if incoming.transport.is_closing():
+                    outgoing.transport.close()
+                else:
+                    incoming.forward_to(outgoing)
+                    outgoing.forward_to(incoming)
                 return
             remote.is_active = False
             log.warn("deactivated endpoint", address=remote.address, interval=f"{self._retry_s:g}s")
-        incoming.close()
-
-
-class Incoming(End):
-    """The connection to the client."""
-
-    def __init__(self, proxy: TcpProxy) -> None:
-        super().__init__()
-        self._proxy = proxy
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
-        self._proxy.take(self)
+        incoming.transport.close()
 
 
 async def _dial(remote: Remote) -> End | None:
