@@ -14,7 +14,7 @@ from quorate.proto import rpc_pb2 as rpc
 from quorate.storage.machine.apply import CHECKPOINT, EXPIRE
 from quorate.storage.machine.corruption import REPORT
 from quorate.wire import v2
-from quorate.wire.identity import UNJUDGED, Caller, TokenGrant
+from quorate.wire.identity import UNCHECKED, Caller, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, Origin, pack_chunk, pack_command, stamp
 
 Forms = Callable[[int, bytes], tuple[bytes, ...]]  # the identities of the commands that a caller's request becomes
@@ -98,7 +98,7 @@ class RandomLog:
     def _identity(self) -> bytes:
         rng = self._rng
         caller = Caller(rng.choice((*USERS, "root", "stranger")), rng.choice((NEWEST, NEWEST, NEWEST, 1)))
-        return rng.choice((b"", UNJUDGED, *[caller.pack()] * 10))
+        return rng.choice((b"", UNCHECKED, *[caller.pack()] * 10))
 
     def _recent(self) -> int:
         return max(0, self._index - self._rng.randrange(12))

@@ -19,8 +19,8 @@ from quorate.wire.messages import (
     CLUSTER_REPLY,
     DIRECT,
     ENTRY,
-    IMAGE,
     REFUSE,
+    SNAPSHOT_POSITION,
     START,
     STORAGE_HELLO,
     ClusterOp,
@@ -105,7 +105,7 @@ class FakeStorage(Neighbour):
         self.reads: list[tuple[int, bytes]] = []  # (applied index at the time of the read, chunk)
         self.is_anew = False  # acts like a storage that replaced a damaged database
         self.is_lazy = False  # applies, but makes nothing durable
-        self.image_lag = 0  # entries that arrive while an image is being written
+        self.image_lag = 0  # entries that arrive while a snapshot is being written
         self.kinds: list[int] = []
         self.starts: list[tuple[int, ...]] = []
         self.installed: list[tuple[int, int, str]] = []
@@ -128,11 +128,11 @@ class FakeStorage(Neighbour):
             case Kind.DIRECT:
                 if not DIRECT.unpack(body)[2]:
                     channel.send(Kind.DIRECT, body)
-            case Kind.IMAGE_TAKE:
+            case Kind.SNAPSHOT_REQUEST:
                 self._take_image(channel)
-            case Kind.IMAGE_INSTALL:
-                index, term = IMAGE.unpack_from(body)
-                self.installed.append((index, term, body[IMAGE.size :].decode()))
+            case Kind.SNAPSHOT_INSTALL:
+                index, term = SNAPSHOT_POSITION.unpack_from(body)
+                self.installed.append((index, term, body[SNAPSHOT_POSITION.size :].decode()))
             case _:
                 super().take(channel, message)
 
@@ -155,11 +155,11 @@ class FakeStorage(Neighbour):
         held = [one for one in self.state if one.index <= index]
         lines = [b"%d %d %s" % (one.index, one.chunk, one.body.hex().encode()) for one in held]
         path.write_bytes(b"\n".join(lines))
-        channel.send(Kind.IMAGE_TAKEN, IMAGE.pack(index, 1), str(path).encode())
+        channel.send(Kind.SNAPSHOT_READY, SNAPSHOT_POSITION.pack(index, 1), str(path).encode())
 
 
 def read_image(path: str) -> list[Applied]:
-    """The state in an image that a FakeStorage wrote."""
+    """The state in a snapshot that a FakeStorage wrote."""
     lines = [line.split() for line in Path(path).read_bytes().split(b"\n") if line]
     return [Applied(int(index), int(chunk), bytes.fromhex(body.decode())) for index, chunk, body in lines]
 
@@ -186,7 +186,7 @@ class FakeApi(Neighbour):
             case Kind.CLUSTER_REPLY:
                 number, error_id = CLUSTER_REPLY.unpack_from(body)
                 self.replies[number] = (error_id, body[CLUSTER_REPLY.size :])
-            case Kind.STATS:
+            case Kind.METRICS:
                 self.stats.append(body)
             case Kind.WANTED:
                 channel.send(Kind.WANTED, self._writes[body])
@@ -216,8 +216,8 @@ class FakeApi(Neighbour):
         self.flush()
         return self._call
 
-    def ask_stats(self) -> None:
-        self.channel.send(Kind.STATS_READ, (1).to_bytes(8, "little"))
+    def request_metrics(self) -> None:
+        self.channel.send(Kind.METRICS_READ, (1).to_bytes(8, "little"))
         self.flush()
 
 
@@ -237,10 +237,10 @@ class NoNetwork:
     def update(self, membership: Membership) -> None:
         return
 
-    def active_since(self, number: int) -> float | None:
+    def active_since(self, member_id: int) -> float | None:
         return None
 
-    def level_of(self, number: int) -> int | None:
+    def level_of(self, member_id: int) -> int | None:
         return None
 
     def send_snapshot(self, member: Member, snapshot: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:

@@ -179,8 +179,8 @@ class FakeRing:
     # Consensus
 
     def _order(self, channel: Channel, kind: int, body: bytes) -> None:
-        if kind == Kind.STATS_READ:
-            channel.send(Kind.STATS, body, b"# TYPE etcd_server_has_leader gauge\netcd_server_has_leader 1\n")
+        if kind == Kind.METRICS_READ:
+            channel.send(Kind.METRICS, body, b"# TYPE etcd_server_has_leader gauge\netcd_server_has_leader 1\n")
             return
         if kind == Kind.CLUSTER_CALL:
             self._reply(channel, body)
@@ -260,7 +260,7 @@ class FakeRing:
                 answer = store.txn(body)
             case Op.STATUS:
                 answer = rpc_pb2.StatusResponse(header=store.header(), dbSize=4096).SerializeToString()
-            case Op.SNAPSHOT:
+            case Op.BACKUP:
                 answer = b"cannot read" if self.backup is None else b""
                 if self.backup is not None:
                     threading.Thread(target=_send, args=(unpack_order(body)[0], self.backup)).start()

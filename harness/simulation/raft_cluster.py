@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from harness.simulation import invariants
 from quorate.consensus.raft import confchange
 from quorate.consensus.raft.core import RaftCore
-from quorate.consensus.raft.log import take_bytes
+from quorate.consensus.raft.log import limit_bytes
 from quorate.consensus.raft.messages import (
     ConfChange,
     ConfChangeKind,
@@ -71,7 +71,7 @@ class SimDisk:
     def entries(self, first: int, end: int, bytes_max: int) -> list[Entry]:
         start = first - self.base.index - 1
         assert start >= 0, "asked for entries that were dropped"
-        return take_bytes(self.log[start : end - self.base.index - 1], bytes_max)
+        return limit_bytes(self.log[start : end - self.base.index - 1], bytes_max)
 
     def finish_write(self) -> Ready:
         """Make the oldest incomplete write durable."""

@@ -26,13 +26,13 @@ from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
 from quorate.consensus.peers.traffic import RoundTrips, traffic_json
 from quorate.consensus.peers.transport import Peers, PeerSettings
 from quorate.consensus.raft.messages import NOBODY, InstallSnapshot
-from quorate.consensus.recovery.lost_log import AILMENT as LOST_LOG
-from quorate.consensus.recovery.lost_log import Help, Stopped
-from quorate.consensus.recovery.replacement import Claim, asking
+from quorate.consensus.recovery.lost_log import PROBLEM as LOST_LOG
+from quorate.consensus.recovery.lost_log import Hooks, Stopped
+from quorate.consensus.recovery.replacement import Claim, claim_sender
 from quorate.consensus.recovery.stand_in import StandIn
 from quorate.consensus.start import bootstrap, member_list
 from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.new_cluster import go_alone
+from quorate.consensus.start.new_cluster import force_new_cluster
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET
 from quorate.node.process import lifecycle, memory
@@ -83,7 +83,7 @@ class Process:
         self._receiver = SnapshotReceiver(loop, config.database_path.parent, self._install)
         clients = ClientCalls(config.run_path / CALLS_SOCKET)
         handlers = Handlers(
-            self.member.inquiries.answer, self.member.replacing.answer, self._receiver.receive, clients.take
+            self.member.inquiries.answer, self.member.replacing.answer, self._receiver.receive, clients.serve
         )
         self._port = PeerPort(loop, settings, self._peers, self.member.driver, handlers, listeners)
 
@@ -127,7 +127,7 @@ async def main(config: Config) -> None:
         for url in config.listen_peer_urls
         for one in listen(url, config.socket_reuse_port)
     ]
-    start = await begun(config, client_context, stop)
+    start = await open_log(config, client_context, stop)
     if start is None:
         return
     bootstrap.prepare_directory(config.database_path.parent)
@@ -154,7 +154,7 @@ async def main(config: Config) -> None:
     start.wal.close()
 
 
-async def begun(config: Config, client_context: Contexts, stop: asyncio.Event) -> Start | None:
+async def open_log(config: Config, client_context: Contexts, stop: asyncio.Event) -> Start | None:
     """Open or create the log on disk. Returns None if the process was asked to stop meanwhile."""
     segment_bytes = int(os.environ.get(SEGMENT_VARIABLE, SEGMENT_BYTES))
     fetch = member_list.fetch_members(client_context)
@@ -164,15 +164,15 @@ async def begun(config: Config, client_context: Contexts, stop: asyncio.Event) -
     def on_wait(claim: Claim) -> None:
         loop.call_soon_threadsafe(stand_in.begin, claim.cluster_id, claim.lost_id)
 
-    help_ = Help(asking(client_context), stop.is_set, on_wait)
+    hooks = Hooks(claim_sender(client_context), stop.is_set, on_wait)
     try:
-        start = await asyncio.to_thread(bootstrap.start, config, fetch, segment_bytes, help_)
+        start = await asyncio.to_thread(bootstrap.start, config, fetch, segment_bytes, hooks)
     except Stopped:
         return None
     finally:
         stand_in.end()
     if config.force_new_cluster and not start.is_new:
-        go_alone(start, random.randint(1, TERMS_APART_MAX))  # noqa: S311 - no secret
+        force_new_cluster(start, random.randint(1, TERMS_APART_MAX))  # noqa: S311 - no secret
     return start
 
 
@@ -235,7 +235,7 @@ def peer_settings(
         silence_ms=max(config.raft_read_timeout, config.raft_write_timeout),
         server_context=server_context,
         client_context=client_context,
-        judge=partial(policy.check_peer, files),
+        verify_peer=partial(policy.check_peer, files),
         local_host=config.member_local_host,
     )
 

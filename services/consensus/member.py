@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from quorate.consensus.cluster.attributes import Gate, Publisher
+from quorate.consensus.cluster.attributes import AttributePublisher, Gate
 from quorate.consensus.cluster.calls import Calls, Reports
 from quorate.consensus.cluster.handover import Facts, Fitness, Resignation
 from quorate.consensus.cluster.inquiries import Inquiries
@@ -84,14 +84,14 @@ class LocalMember:
         )
         replica, stream = driver.replica, driver.stream
         rules = Rules(config.strict_reconfig_check, config.max_learners)
-        reports = Reports(lambda: stream.applied_index, self._ailments, host.traffic, driver.snapshots.send)
+        reports = Reports(lambda: stream.applied_index, self._problems, host.traffic, driver.snapshots.send)
         self.gate = Gate(replica)
         self.calls = Calls(replica, rules, self.gate, driver.reads, driver.direct_reads, reports)
-        self.inquiries = Inquiries(loop, replica, stream.channel, self.calls.perform, driver.standing)
+        self.inquiries = Inquiries(loop, replica, stream.channel, self.calls.perform, driver.membership_currency)
         self.replacing = Replacing(loop, replica, self.calls)
         self.rejoining = Rejoining(replica, stream, self.calls, directory)
         self.rebuilding = Rebuilding(replica, stream)
-        self._publisher = Publisher(
+        self._publisher = AttributePublisher(
             replica, self.gate, config.name, config.advertise_client_urls, driver.roles.on_published
         )
         self._fitness = Fitness(round(times.election_s / times.tick_s), times.election_s)
@@ -101,17 +101,17 @@ class LocalMember:
     def on_local_message(self, channel: Channel, kind: int, body: bytes) -> None:
         match kind:
             case Kind.CLUSTER_CALL:
-                self.calls.take(channel, body)
-            case Kind.STATS_READ:
-                self._host.read_metrics(partial(channel.send, Kind.STATS, body))
+                self.calls.on_call(channel, body)
+            case Kind.METRICS_READ:
+                self._host.read_metrics(partial(channel.send, Kind.METRICS, body))
             case Kind.RESULTS:
-                self.inquiries.take_results(body)
+                self.inquiries.on_results(body)
             case _:
                 raise AssertionError(f"message {kind} is not for consensus")
 
     def on_peer_message(self, message: Call | CallReply | ConditionMessage) -> None:
         if isinstance(message, Call | CallReply):
-            self.calls.take_peer(message)
+            self.calls.on_peer_call(message)
         else:
             self._resignation.receive(message, system.clock.monotonic())
 
@@ -136,10 +136,10 @@ class LocalMember:
         self.rejoining.advance(now)
         self.rebuilding.advance(now)
 
-    def _ailments(self) -> list[str]:
+    def _problems(self) -> list[str]:
         """The problems of this member, for its status."""
-        found = [lost_log.AILMENT] * self.rejoining.is_recovering + [lost_database.AILMENT] * self.rebuilding.is_waiting
-        found += [self.driver.distrust.ailment] * bool(self.driver.distrust.finding)
+        found = [lost_log.PROBLEM] * self.rejoining.is_recovering + [lost_database.PROBLEM] * self.rebuilding.is_waiting
+        found += [self.driver.divergence.problem] * bool(self.driver.divergence.finding)
         found += self.gate.complaints()
         if (complaint := self._fitness.complaint) is not None:
             found.append(f"quorate: this member is not fit to lead: {complaint.value}")
@@ -149,7 +149,7 @@ class LocalMember:
         """The measurements that decide whether this member is fit to lead."""
         driver, stream = self.driver, self.driver.stream
         return Facts(
-            driver.room.has_room,
+            driver.space.has_space,
             driver.core.commit_index,
             driver.wanted_index,
             stream.applied_index,

@@ -160,8 +160,8 @@ class Metrics(Collector):
         histogram = HistogramMetricFamily(
             "etcd_network_peer_round_trip_time_seconds", "Round trips between members.", labels=["To"]
         )
-        for number, durations in self._round_trips.durations.items():
-            histogram.add_metric([f"{number:x}"], durations.cumulated(), durations.total)
+        for member_id, durations in self._round_trips.durations.items():
+            histogram.add_metric([f"{member_id:x}"], durations.cumulated(), durations.total)
         return histogram
 
     def _lags(self) -> Metric:
@@ -170,8 +170,8 @@ class Metrics(Collector):
         behind = GaugeMetricFamily(
             "quorate_member_entries_behind", "Log entries that a member does not have yet.", labels=["To"]
         )
-        for number, progress in core.progress().items():
-            behind.add_metric([f"{number:x}"], max(0, core.last_index - progress.match_index))
+        for member_id, progress in core.progress().items():
+            behind.add_metric([f"{member_id:x}"], max(0, core.last_index - progress.match_index))
         return behind
 
     def _network(self) -> Iterator[Metric]:
@@ -185,13 +185,13 @@ class Metrics(Collector):
         sent = CounterMetricFamily(prefix + "peer_sent_bytes", "Bytes sent to a member.", labels=["To"])
         received = CounterMetricFamily(prefix + "peer_received_bytes", "Bytes a member sent.", labels=["From"])
         failed = CounterMetricFamily(prefix + "peer_sent_failures", "Messages that were dropped.", labels=["To"])
-        for number, peer in self._peers.peers.items():
-            remote = f"{number:x}"
+        for member_id, peer in self._peers.peers.items():
+            remote = f"{member_id:x}"
             known.add_metric([local, remote], 1)
             active.add_metric([local, remote], peer.active_since is not None)
             lost.add_metric([local, remote], peer.disconnects)
-            sent.add_metric([remote], self._peers.sent_bytes(number))
-            received.add_metric([remote], self._peers.received_bytes(number))
+            sent.add_metric([remote], self._peers.sent_bytes(member_id))
+            received.add_metric([remote], self._peers.received_bytes(member_id))
             failed.add_metric([remote], peer.sent_failures)
         yield from (known, active, lost, sent, received, failed)
         for name, value in (

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.consensus.log.segments import segment_paths
-from quorate.consensus.members.membership import member_id
+from quorate.consensus.members.membership import derive_member_id
 from quorate.discovery import records, registry, v2, v3
 from quorate.discovery.failures import DiscoveryFailed
 from quorate.discovery.registry import Registry
@@ -75,7 +75,7 @@ def found(config: Config) -> dict[str, Any]:
 
 
 async def _joined(config: Config, token: str) -> str:
-    own = f"{member_id(config.initial_advertise_peer_urls, token):x}"
+    own = f"{derive_member_id(config.initial_advertise_peer_urls, token):x}"
     contents = ",".join(f"{config.name}={url}" for url in config.initial_advertise_peer_urls)
     if config.discovery:
         service: Registry = v2.V2Registry(config.discovery, config.discovery_proxy)

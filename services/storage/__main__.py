@@ -17,7 +17,7 @@ from quorate.node.process import board, lifecycle, memory
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.storage.db import schema, snapshot
-from quorate.storage.db.database import DiskFull, room_for
+from quorate.storage.db.database import DiskFull, detect_full_disk
 from quorate.storage.db.schema import DamagedDatabase, WrongFormat, means_damage
 from quorate.storage.machine.state import State
 from quorate.storage.service import Service
@@ -25,8 +25,8 @@ from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 
-FULL_DISK_SECONDS = 1.0  # pause between two attempts to open the database
-SWITCH_INTERVAL_SECONDS = 0.0005  # bounds how long a reader thread keeps the loop waiting
+FULL_DISK_S = 1.0  # pause between two attempts to open the database
+SWITCH_INTERVAL_S = 0.0005  # bounds how long a reader thread keeps the loop waiting
 
 
 def main(config: Config) -> None:
@@ -37,19 +37,19 @@ def main(config: Config) -> None:
     """
     if warning := schema.reset_bug_warning():
         logs.named("storage").warn(warning)
-    sys.setswitchinterval(SWITCH_INTERVAL_SECONDS)
-    image: Path | None = None
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
+    received: Path | None = None
     damage = ""
     while True:
         gc.unfreeze()
         gc.collect()  # frees the index of the previous database
-        if image is not None:
-            snapshot.install(image, config.database_path)
+        if received is not None:
+            snapshot.install(received, config.database_path)
         is_anew, damage = bool(damage), ""
         try:
-            image = serve(config, is_anew=is_anew)
-        except snapshot.BadImage as error:
-            image = None
+            received = serve(config, is_anew=is_anew)
+        except snapshot.BadSnapshot as error:
+            received = None
             logs.named("storage").error("an image is damaged; another one is needed", damage=str(error))
             continue
         except WrongFormat as error:
@@ -61,9 +61,9 @@ def main(config: Config) -> None:
                 raise
             damage = f"the database {config.database_path} is damaged: {error}"
         if damage:
-            image = None
+            received = None
             set_aside(config.database_path, damage)
-        elif image is None:
+        elif received is None:
             return
 
 
@@ -78,7 +78,7 @@ def set_aside(database: Path, damage: str) -> None:
 
 
 def serve(config: Config, *, is_anew: bool) -> Path | None:
-    """Open everything and serve. Returns the path of an image if serving ended in order to install that image.
+    """Open everything and serve. Returns the path of a snapshot if serving ended in order to install that snapshot.
 
     `is_anew` is true when the database replaces a damaged one.
     """
@@ -96,7 +96,7 @@ def serve(config: Config, *, is_anew: bool) -> Path | None:
         service.close()
         endpoint.close()
         close(state)
-    return service.images.to_install
+    return service.snapshots.to_install
 
 
 def opened(config: Config, clock: Clock, log: Log) -> State:
@@ -105,12 +105,12 @@ def opened(config: Config, clock: Clock, log: Log) -> State:
     while True:
         now = clock.monotonic()
         try:
-            with room_for(config.database_path):
+            with detect_full_disk(config.database_path):
                 state = State.open(config, now)
         except DiskFull as finding:
             full_disk.report(now, str(finding))
             board.beat()
-            system.clock.sleep(FULL_DISK_SECONDS)
+            system.clock.sleep(FULL_DISK_S)
             continue
         if full_disk.is_active:
             log.warn("there is room to open the database")

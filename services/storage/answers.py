@@ -39,7 +39,7 @@ EARLY_RESULTS_MAX: Final = 4096
 LATE_BACKLOG_BYTES: Final = 1024 * 1024  # of a channel; above this, further large answers wait
 
 ALARM_S_MAX: Final = 3.0  # the longest delay of a refusal that waits for its alarm
-NO_ROOM: Final = failed(errors.NO_SPACE)
+NO_SPACE: Final = failed(errors.NO_SPACE)
 
 Place = tuple[Origin, int, int]  # origin, chunk number, position in the chunk
 
@@ -101,10 +101,10 @@ class Answers:
                 self._vacuum.request()
             else:
                 place = (origin, number, position)
-                self._readers.submit(self._deliver_to(*place), result.work, partial(self._send, *place, [NO_ROOM]))
+                self._readers.submit(self._deliver_to(*place), result.work, partial(self._send, *place, [NO_SPACE]))
         self._send(origin, number, first, ready)
 
-    def meet(self, worker: Channel) -> None:
+    def on_connected(self, worker: Channel) -> None:
         """A worker has connected: send it the answers that were made before."""
         early, self._early = self._early, []
         for channel, incarnation, results in early:
@@ -124,13 +124,13 @@ class Answers:
         for (origin, number, position), _ in done:
             self._send(origin, number, position, [answered(b"")])
 
-    def without_room(self) -> None:
+    def on_disk_full(self) -> None:
         """The disk is full: refuse the waiting requests that need disk space."""
         places = [*self._defragmenting, *(place for place, _ in self._compacting)]
         self._defragmenting = []
         self._compacting = []
         for place in places:
-            self._send(*place, [NO_ROOM])
+            self._send(*place, [NO_SPACE])
 
     @property
     def waits_for_alarm(self) -> bool:
@@ -145,9 +145,9 @@ class Answers:
         self._alarm_awaited_until = inf
         places, self._unalarmed = self._unalarmed, []
         for place in places:
-            self._send(*place, [NO_ROOM])
+            self._send(*place, [NO_SPACE])
 
-    def tell_waiting(self, now: float) -> None:
+    def answer_v2_waits(self, now: float) -> None:
         """Answer the clients of the v2 API that waited for an event which has come, or that have waited long."""
         for place, event in self._v2_waits.ready(now):
             body = event.pack()
@@ -170,7 +170,7 @@ class Answers:
         if not self._late:
             return
         late, self._late = self._late, []
-        begun: set[Place] = set()  # a question that was repeated has a second answer, which must wait for the first
+        begun: set[Place] = set()  # a request that was repeated has a second answer, which must wait for the first
         for answer in late:
             channel = self._endpoint.channels.get(_address(answer.place[0]))
             if answer.place in begun or not self._advance(answer, channel):
@@ -187,18 +187,18 @@ class Answers:
             return True
         if not flow.can_advance or (channel is not None and channel.backlog_bytes > LATE_BACKLOG_BYTES):
             return False
-        takes_parts = is_open and channel is not None and channel.knows_result_parts
+        accepts_parts = is_open and channel is not None and channel.knows_result_parts
         is_small = flow.is_complete and flow.size <= PART_BYTES and not answer.is_begun
-        if channel is None or is_small or not takes_parts or flow.is_too_large or origin.worker == CONSENSUS_WORKER:
+        if channel is None or is_small or not accepts_parts or flow.is_too_large or origin.worker == CONSENSUS_WORKER:
             if flow.is_complete:
                 self._send(origin, number, position, flow.result(), count=1)
             return flow.is_complete
         marks = 0 if answer.is_begun else FIRST_PART
         answer.is_begun = True
-        taken = flow.take()
+        pieces = flow.pop_part()
         if flow.is_over:
             marks |= LAST_PART
-        channel.send(Kind.RESULT_PART, RESULT_PART.pack(number, origin.incarnation, position, marks), *taken)
+        channel.send(Kind.RESULT_PART, RESULT_PART.pack(number, origin.incarnation, position, marks), *pieces)
         return bool(marks & LAST_PART)
 
     def _deliver_to(self, origin: Origin, number: int, position: int) -> Callable[[Body], None]:

@@ -13,7 +13,7 @@ from quorate.storage.mvcc.compaction import Compaction
 from quorate.storage.reads.readers import Readers
 from quorate.wire import system
 
-BUSY_SECONDS: Final = 0.01  # if batches come closer together, there is no idle time between them
+BUSY_S: Final = 0.01  # if batches come closer together, there is no idle time between them
 # The sync of a checkpoint delays the syncs of the log. A defragmentation causes many, so they are small under load.
 BUSY_WAL_BYTES: Final = 512 * 1024
 
@@ -46,11 +46,11 @@ class Background:
         commits, readers = self._commits, self._readers
         if self._state.now < commits.again_at:
             return False
-        is_taken = self._database.checkpoint_is_running  # a commit would block the loop until the checkpoint ends
-        if readers.wants_turn and not (is_taken and self._database.is_dirty):
+        is_blocked = self._database.checkpoint_is_running  # a commit would block the loop until the checkpoint ends
+        if readers.wants_turn and not (is_blocked and self._database.is_dirty):
             readers.advance(commits.commit)
             return readers.wants_turn
-        if is_taken or self.is_resting:
+        if is_blocked or self.is_resting:
             return False
         if self._vacuum.is_due:
             self._advance_vacuum()
@@ -68,7 +68,7 @@ class Background:
 
     @property
     def _is_busy(self) -> bool:
-        return self._state.now - self._received_at < BUSY_SECONDS
+        return self._state.now - self._received_at < BUSY_S
 
     def _advance_compaction(self) -> bool:
         compaction, commits = self._compaction, self._commits
@@ -77,7 +77,7 @@ class Background:
         try:
             compaction.advance()
         except DiskFull as finding:
-            commits.bear_full_disk(finding)
+            commits.on_disk_full(finding)
             return False
         commits.mark_dirty()
         if compaction.wants_commit:
@@ -92,7 +92,7 @@ class Background:
         try:
             self._vacuum.advance()
         except DiskFull as finding:
-            self._commits.bear_full_disk(finding)
+            self._commits.on_disk_full(finding)
             return
         if self._is_busy:
             self._database.hasten_checkpoint(BUSY_WAL_BYTES)

@@ -18,18 +18,18 @@ from quorate.node.logs import Log
 from quorate.node.problem_log import ProblemLog
 from quorate.storage.db.database import PENDING_BYTES_MAX, DiskFull
 from quorate.storage.machine.state import State
-from quorate.storage.reports import Publisher
+from quorate.storage.reports import EventPublisher
 
 COMMIT_ROWS: Final = 500  # number of rows that justifies a transaction: one to two milliseconds of writing
-COMMIT_SECONDS_MAX: Final = 0.05  # upper limit for the delay, so that little is replayed after a crash
-DISK_FULL_SECONDS: Final = 1.0
-CHECKPOINT_SECONDS: Final = 30.0  # so that the log of an idle member can be truncated, too
+COMMIT_S_MAX: Final = 0.05  # upper limit for the delay, so that little is replayed after a crash
+DISK_FULL_S: Final = 1.0
+CHECKPOINT_S: Final = 30.0  # so that the log of an idle member can be truncated, too
 
 
 class Commits:
     """Writes the pending rows. `refuse` rejects the waiting requests that need disk space when there is none."""
 
-    def __init__(self, state: State, publisher: Publisher, refuse: Callable[[], None], log: Log) -> None:
+    def __init__(self, state: State, publisher: EventPublisher, refuse: Callable[[], None], log: Log) -> None:
         self.dirty_since = 0.0  # when the oldest pending row was noted; 0 if there is none
         self.again_at = 0.0  # earliest time of the next attempt after the disk was full
         self._state = state
@@ -54,7 +54,7 @@ class Commits:
         """
         database = self._state.database
         commits = database.commits
-        if self.dirty_since and (len(database.pending) >= COMMIT_ROWS or now - self.dirty_since > COMMIT_SECONDS_MAX):
+        if self.dirty_since and (len(database.pending) >= COMMIT_ROWS or now - self.dirty_since > COMMIT_S_MAX):
             self.maybe_commit()
         if self._full_disk.is_active:
             self._full_disk.tick(now)
@@ -63,7 +63,7 @@ class Commits:
         if database.finish_checkpoint():
             self._checkpointed = now
             return True
-        if database.checkpoint_is_due or (now - self._checkpointed > CHECKPOINT_SECONDS and self._lacks_checkpoint()):
+        if database.checkpoint_is_due or (now - self._checkpointed > CHECKPOINT_S and self._lacks_checkpoint()):
             self._checkpointed = now
             database.start_checkpoint()
         return database.commits != commits
@@ -84,7 +84,7 @@ class Commits:
         try:
             self._state.commit()
         except DiskFull as finding:
-            self.bear_full_disk(finding)
+            self.on_disk_full(finding)
             return False
         self._publisher.committed()
         if self.dirty_since:
@@ -94,12 +94,12 @@ class Commits:
         self.dirty_since = 0.0
         return True
 
-    def bear_full_disk(self, finding: DiskFull) -> None:
+    def on_disk_full(self, finding: DiskFull) -> None:
         """Refuse the waiting requests that need disk space. Applied changes stay in memory and in the log."""
         self._full_disk.report(self._state.now, str(finding))
         self._state.space.on_disk_full()
         self._refuse()
-        self.again_at = self._state.now + DISK_FULL_SECONDS
+        self.again_at = self._state.now + DISK_FULL_S
 
     def _lacks_checkpoint(self) -> bool:
         database = self._state.database

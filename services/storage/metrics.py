@@ -14,7 +14,7 @@ from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
-from quorate.storage.read_requests import ReadRequests
+from quorate.storage.read_requests import ReadHandler
 from quorate.storage.reads.readers import Readers
 
 
@@ -25,7 +25,7 @@ class Metrics(Collector):
         self,
         state: State,
         applier: Applier,
-        reads: ReadRequests,
+        reads: ReadHandler,
         compaction: Compaction,
         readers: Readers,
         vacuum: Vacuum,
@@ -133,7 +133,7 @@ class Metrics(Collector):
         yield database.commit_seconds.metric(
             prefix + "backend_commit_duration_seconds", "A transaction of the database."
         )
-        yield self._readers.image_seconds.metric(
+        yield self._readers.snapshot_seconds.metric(
             prefix + "backend_snapshot_duration_seconds", "An image of the database."
         )
         yield self._vacuum.seconds.metric(

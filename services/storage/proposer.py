@@ -40,10 +40,10 @@ from quorate.wire.messages import (
 from quorate.wire.sockets import Channel
 from quorate.wire.v2 import Method, Request
 
-LEASE_CHECK_SECONDS: Final = 0.5
+LEASE_CHECK_S: Final = 0.5
 LEASES_AT_ONCE: Final = 500  # etcd's rate: a thousand expiries a second
 CHECKPOINTS_AT_ONCE: Final = 1000  # leases in one command, as in etcd
-QUESTIONS_MAX: Final = 1_000  # eight minutes of them; consensus refuses a read long before
+CONFIRMATIONS_MAX: Final = 1_000  # eight minutes of them; consensus refuses a read long before
 
 
 class Proposer:
@@ -80,9 +80,9 @@ class Proposer:
         compaction = policy(config.auto_compaction_mode, config.auto_compaction_retention, state.now)
         return cls(state, compaction, corruption, log, checkpoints_leases=config.feature_enabled("LeaseCheckpoint"))
 
-    def confirm(self, asked_at: float) -> None:
-        """A quorum confirmed the leader after `asked_at`."""
-        self._confirmed_at = asked_at
+    def confirm(self, requested_at: float) -> None:
+        """A quorum confirmed the leader after `requested_at`."""
+        self._confirmed_at = requested_at
 
     def expiries(self, is_leader: bool) -> list[bytes]:
         """The commands that end the leases which were overdue before the last confirmation."""
@@ -98,7 +98,7 @@ class Proposer:
         """The other commands to propose now. `is_leader` is true once all entries of earlier terms were applied."""
         commands: list[bytes] = []
         if now >= self._next_check:
-            self._next_check = now + LEASE_CHECK_SECONDS
+            self._next_check = now + LEASE_CHECK_S
             if is_leader:
                 if self._state.lessor.has_overdue(now):
                     self.wants_confirmation = True
@@ -184,7 +184,7 @@ class OwnRequests:
         self._incarnation = incarnation
         self._consensus = consensus
         self._chunks = 0
-        self._questions: dict[int, float] = {}  # open ones to the quorum: the time of each, by chunk number
+        self._confirmations: dict[int, float] = {}  # open ones to the quorum: the time of each, by chunk number
 
     def send(self, now: float, leading_term: int) -> None:
         """Send what is due. `leading_term` is 0 unless this member leads and has applied all entries of earlier terms.
@@ -199,14 +199,14 @@ class OwnRequests:
         if proposer.wants_confirmation:
             proposer.wants_confirmation = False
             self._consensus.send(Kind.READ, self._chunk([]))
-            self._questions[self._chunks] = now
-            if len(self._questions) > QUESTIONS_MAX:
-                del self._questions[next(iter(self._questions))]
+            self._confirmations[self._chunks] = now
+            if len(self._confirmations) > CONFIRMATIONS_MAX:
+                del self._confirmations[next(iter(self._confirmations))]
 
     def answered(self, chunk: Chunk) -> None:
         """Process the answer to a read: a quorum confirmed the leader after the read was sent."""
-        if chunk.origin.incarnation == self._incarnation and chunk.number in self._questions:
-            self._proposer.confirm(self._questions.pop(chunk.number))
+        if chunk.origin.incarnation == self._incarnation and chunk.number in self._confirmations:
+            self._proposer.confirm(self._confirmations.pop(chunk.number))
 
     def _chunk(self, commands: list[bytes], only_in_term: int = 0) -> bytes:
         assert len(commands) <= COMMANDS_MAX

@@ -58,7 +58,7 @@ class Compacting:
 Answer = bytes | OutOfSpace | Deferred | Defragment | Compacting | Wait
 
 
-class ReadRequests:
+class ReadHandler:
     """Answers chunks of reads. Results are in order; a Deferred stands in the place of a later answer."""
 
     def __init__(self, state: State) -> None:
@@ -83,7 +83,7 @@ class ReadRequests:
             Op.HASH_KV: self.hash_kv,
             Op.DEFRAGMENT: self.defragment,
             Op.COMPACTED: lambda body: Compacting(int.from_bytes(body, "little")),
-            Op.SNAPSHOT: self.snapshot,
+            Op.BACKUP: self.backup,
             Op.CREDENTIALS: self.credentials,
             Op.TOKEN: self.token,
             Op.PERMISSION: lambda _body: b"",
@@ -105,19 +105,19 @@ class ReadRequests:
         """Answer the commands of a chunk in order."""
         commands = self._commands
         state = self._state
-        judged = state.auth.enabled
+        is_checked = state.auth.enabled
         results: list[Answer] = []
         for op, identity, body in commands_of(chunk.commands):
             command = commands.get(op)
             try:
-                if judged and identity != NODE:
-                    state.judge.check(op, identity, body)
+                if is_checked and identity != NODE:
+                    state.authorizer.check(op, identity, body)
                 if command is not None:
                     answer = command(body)
                 elif op == Op.EXPLORE:
-                    answer = self._explorer.ask(identity, body)
+                    answer = self._explorer.read(identity, body)
                 elif op in self._auth_reads:
-                    answer = self._ask_auth(op, identity, body)
+                    answer = self._read_auth(op, identity, body)
                 else:
                     results.append(UNKNOWN)
                     continue
@@ -251,8 +251,8 @@ class ReadRequests:
         caller = self._state.auth.caller_of(body.decode(), int(self._state.now * 1000))
         return caller.pack() if caller else b""
 
-    def _ask_auth(self, op: int, identity: bytes, body: bytes) -> bytes:
-        response = self._auth_reads[op](self._state.judge.caller(identity), body)
+    def _read_auth(self, op: int, identity: bytes, body: bytes) -> bytes:
+        response = self._auth_reads[op](self._state.authorizer.caller(identity), body)
         return self._headers.at(self._store.revision) + response.SerializeToString()
 
     # --- leases and alarms -------------------------------------------------------------------------------------------
@@ -313,7 +313,7 @@ class ReadRequests:
         """Defragment. Answered when no page is free."""
         return Defragment()
 
-    def snapshot(self, body: bytes) -> Deferred:
+    def backup(self, body: bytes) -> Deferred:
         """Snapshot. The answer is empty once a process sends the backup to the api worker's socket. Otherwise it is the
         reason for the failure.
         """

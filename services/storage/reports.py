@@ -12,9 +12,9 @@ from quorate.wire.messages import APPLIED_AGAIN_S, EVENTS, SPACE, YES, Kind, Par
 from quorate.wire.sockets import Address, Channel, Endpoint
 from quorate.wire.watching import WATCH_NEEDS
 
-TELL_ENTRIES: Final = 64  # a report is due after so many entries
-TELL_SECONDS: Final = 0.02  # or after this time, which is far below an election timeout
-IDLE_PUBLISH_SECONDS: Final = 0.05  # interval of revision updates while no watcher waits; changes are not sent then
+REPORT_ENTRIES: Final = 64  # a report is due after so many entries
+REPORT_S: Final = 0.02  # or after this time, which is far below an election timeout
+IDLE_PUBLISH_S: Final = 0.05  # interval of revision updates while no watcher waits; changes are not sent then
 
 
 class PositionReports:
@@ -29,13 +29,13 @@ class PositionReports:
         self.durable_index = 0
         self._due_at = -inf
 
-    def take(self, applied_index: int, durable_index: int, now: float, is_quiet: bool) -> bool:
+    def is_due(self, applied_index: int, durable_index: int, now: float, is_quiet: bool) -> bool:
         """Whether to report this position now. If so, it counts as reported."""
         if durable_index == self.durable_index and now < self._due_at:
             if applied_index == self.applied_index:
                 return False
-            if not is_quiet and applied_index - self.applied_index < TELL_ENTRIES:
-                self._due_at = min(self._due_at, now + TELL_SECONDS)
+            if not is_quiet and applied_index - self.applied_index < REPORT_ENTRIES:
+                self._due_at = min(self._due_at, now + REPORT_S)
                 return False
         self.applied_index, self.durable_index, self._due_at = applied_index, durable_index, now + APPLIED_AGAIN_S
         return True
@@ -85,7 +85,7 @@ class WorkerReports:
         return AuthState(self._state.auth.enabled, self._state.auth.revision).pack()
 
 
-class Publisher:
+class EventPublisher:
     """Sends changes to watch: each change once, in the turn that made it and before its rows are written."""
 
     def __init__(self, state: State, watch: Channel) -> None:
@@ -96,9 +96,9 @@ class Publisher:
         self._published_rows = 0  # number of pending rows that were published
         self._needs_previous = False
         self._is_idle = False
-        self._idle_told_at = 0.0
+        self._idle_sent_at = 0.0
 
-    def meet(self) -> None:
+    def on_connected(self) -> None:
         """A new watch process has connected. The hello told it the current revision."""
         self._needs_previous = False
         self._is_idle = False
@@ -111,8 +111,8 @@ class Publisher:
             return
         store, watch = self._store, self._watch
         if self._is_idle:
-            if now - self._idle_told_at >= IDLE_PUBLISH_SECONDS:
-                self._tell_revision(now)
+            if now - self._idle_sent_at >= IDLE_PUBLISH_S:
+                self._send_revision(now)
         elif watch.opened and not watch.full:
             fresh = rows[self._published_rows :]
             watch.send(Kind.EVENTS, *pack_events(store, fresh, self._published, store.revision, self._needs_previous))
@@ -127,7 +127,7 @@ class Publisher:
         """WATCH_IDLE: whether any watcher waits for changes. The answer follows all earlier changes."""
         self.publish(now)
         self._is_idle = body == YES
-        self._tell_revision(now)
+        self._send_revision(now)
         self._watch.send(Kind.WATCH_IDLE, body)
 
     def set_needs(self, body: bytes, now: float) -> None:
@@ -136,7 +136,7 @@ class Publisher:
         self._needs_previous = bool(WATCH_NEEDS.unpack(body)[0])
         self._watch.send(Kind.WATCH_NEEDS, WATCH_NEEDS.pack(self._needs_previous, self._store.revision))
 
-    def _tell_revision(self, now: float) -> None:
+    def _send_revision(self, now: float) -> None:
         """Send the revision without the changes. Watchers that need them read them from history."""
-        self._idle_told_at = now
+        self._idle_sent_at = now
         self._watch.send(Kind.EVENTS, EVENTS.pack(self._store.revision, self._store.revision, 0))

@@ -3,7 +3,7 @@ time.
 
 One thread makes all changes of the state. Each turn processes the received entries in the order of the log. Answers are
 sent before the rows are written, because the Raft log already holds the commands. Everything that takes long (large
-reads, compaction, checkpoints, images) runs in slices between two turns or on its own thread.
+reads, compaction, checkpoints, snapshots) runs in slices between two turns or on its own thread.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
 from quorate.storage.mvcc.events import History
 from quorate.storage.proposer import OwnRequests, Proposer
-from quorate.storage.read_requests import DirectReads, ReadRequests
+from quorate.storage.read_requests import DirectReads, ReadHandler
 from quorate.storage.reads.readers import Readers
-from quorate.storage.reports import PositionReports, Publisher, WorkerReports
-from quorate.storage.snapshots import ImageOrders
+from quorate.storage.reports import EventPublisher, PositionReports, WorkerReports
+from quorate.storage.snapshots import SnapshotRequests
 from quorate.wire import levels, system
 from quorate.wire.messages import (
     APPLIED,
@@ -47,7 +47,7 @@ from quorate.wire.messages import (
     START,
     STORAGE_HELLO,
     STORAGE_PID,
-    STORAGE_PLACE,
+    STORAGE_POSITION,
     STORAGE_WORKER,
     YES,
     BadBatch,
@@ -65,7 +65,7 @@ MEBIBYTE: Final = 1024 * 1024
 QUIET_MS: Final = 5  # silence after which pending rows are written without delaying a request
 RETRY_MS: Final = 1  # a channel is full; retry soon
 IDLE_MS: Final = 500
-TOKEN_CHECK_SECONDS: Final = 10.0  # expired tokens are refused at once; this check only frees their memory
+TOKEN_CHECK_S: Final = 10.0  # expired tokens are refused at once; this check only frees their memory
 
 
 class Poller:
@@ -124,21 +124,21 @@ class Service:
         self._scrub = Scrub(state.database.path)
         self._poller = Poller(endpoint)
         self.readers = Readers(self._poller.wake)
-        endpoint.when_opened(self._meet)
+        endpoint.when_opened(self._on_connected)
         # The api workers come first: channels are flushed in this order, and clients wait for these workers.
         self._workers = WorkerReports(state, endpoint, config.api_workers)
         self._consensus = endpoint.connect(Address(Part.CONSENSUS), self._hello)
         self._watch = endpoint.connect(Address(Part.WATCH), self._hello_to_watch)
 
         self.applier = Applier(state)
-        self.reads = ReadRequests(state)
+        self.reads = ReadHandler(state)
         self.compaction = Compaction(state.store)
         self.vacuum = Vacuum(state.database)
         self.proposer = Proposer.configured(state, config, log)
         self.answers = Answers(endpoint, self.readers, self.vacuum, state.v2.waits)
-        self.publisher = Publisher(state, self._watch)
-        self.commits = Commits(state, self.publisher, self._refuse_for_want_of_room, log)
-        self.images = ImageOrders(state, self.readers, self._consensus, log)
+        self.publisher = EventPublisher(state, self._watch)
+        self.commits = Commits(state, self.publisher, self._on_disk_full, log)
+        self.snapshots = SnapshotRequests(state, self.readers, self._consensus, log)
         self.background = Background(state, self.commits, self.readers, self.vacuum, self.compaction, self.answers)
         self._own_requests = OwnRequests(self.proposer, state.headers, endpoint.incarnation, self._consensus)
         self._direct_reads = DirectReads(self._consensus)
@@ -150,11 +150,11 @@ class Service:
     # --- the loop ----------------------------------------------------------------------------------------------------
 
     def run(self) -> None:
-        """Serve until `stop`, or until an image has to be installed."""
+        """Serve until `stop`, or until a snapshot has to be installed."""
         while not self.is_stopping:
             board.beat()
             self.turn(IDLE_MS)
-        if self.images.to_install is None:
+        if self.snapshots.to_install is None:
             with suppress(DiskFull):  # rows without room are replayed from the log
                 self.state.commit()
 
@@ -189,15 +189,15 @@ class Service:
             quarantine.mark_replaced(self.state.database.path.parent)
         if self.applier.data_checks or self.applier.data_reports:
             self.proposer.begin_checks(*self.applier.drain_checks(), self.readers)
-        if self.images.again_at <= now:
-            self.images.take()
+        if self.snapshots.again_at <= now:
+            self.snapshots.create()
         if self._started and (role := self._role) is not None:
             is_leader = role.is_leader and role.term == self.state.database.marks.applied_term
             self._own_requests.send(now, role.term if is_leader else 0)
-        if now - self._tokens_checked > TOKEN_CHECK_SECONDS:
+        if now - self._tokens_checked > TOKEN_CHECK_S:
             self._tokens_checked = now
             self.state.auth.forget_expired_tokens(int(now * 1000))
-        self._tell_applied(now)
+        self._report_applied(now)
         self._workers.report_space()
         flushed = self.endpoint.flush()
         has_news = self.commits.write_if_due(now)
@@ -217,15 +217,15 @@ class Service:
         if not flushed or self.answers.is_late:
             return RETRY_MS
         database = self.state.database
-        is_untold = database.marks.applied_index != self._position.applied_index
-        if self.commits.dirty_since or is_untold or database.checkpoint_is_running:
+        is_unreported = database.marks.applied_index != self._position.applied_index
+        if self.commits.dirty_since or is_unreported or database.checkpoint_is_running:
             return QUIET_MS
         return RETRY_MS if self.background.is_resting else IDLE_MS
 
-    def _refuse_for_want_of_room(self) -> None:
+    def _on_disk_full(self) -> None:
         self.vacuum.give_up()
-        self.answers.without_room()
-        self.readers.without_room()
+        self.answers.on_disk_full()
+        self.readers.on_disk_full()
 
     # --- receiving ---------------------------------------------------------------------------------------------------
 
@@ -234,7 +234,7 @@ class Service:
         # failure. Entries above it that are already applied are sent again and ignored.
         # A rebuilt database counts as a normal one, also for a consensus that starts later.
         marks = self.state.database.marks
-        place = STORAGE_PLACE.pack(marks.applied_index, marks.applied_term) + self.state.lineage.current.pack()
+        place = STORAGE_POSITION.pack(marks.applied_index, marks.applied_term) + self.state.lineage.current.pack()
         place += STORAGE_PID.pack(system.processes.getpid())
         return STORAGE_HELLO.pack(self.state.database.durable_index, self._is_anew and not self._is_rebuilt) + place
 
@@ -246,16 +246,16 @@ class Service:
     def _hello_to_watch(self) -> bytes:
         return STORAGE_TO_WATCH_HELLO.pack(self.state.store.revision)
 
-    def _meet(self, channel: Channel, _hello: bytes) -> None:
+    def _on_connected(self, channel: Channel, _hello: bytes) -> None:
         self._log.debug("met a neighbour", neighbour=str(channel.peer))
         if channel is self._consensus:
             self._started = False
             self._position = PositionReports()
         elif channel.peer.part is Part.API:
             self._workers.on_connected(channel, self._direct_reads.is_given)
-            self.answers.meet(channel)
+            self.answers.on_connected(channel)
         elif channel is self._watch:
-            self.publisher.meet()
+            self.publisher.on_connected()
 
     def _handle(self, channel: Channel, messages: list[Message]) -> None:
         for kind, body in messages:
@@ -289,15 +289,15 @@ class Service:
                     self.publisher.set_needs(body, self.state.now)
                 case Kind.HISTORY_READ:
                     history = History(self.state.store, unpack_history_read(body))
-                    self.readers.submit(self._tell_watch(channel.peer_incarnation), history)
-                case Kind.STATS_READ:
-                    self._metrics.request(partial(channel.send, Kind.STATS, body[:8]))
-                case Kind.IMAGE_TAKE:
-                    self.images.take()
+                    self.readers.submit(self._history_sender(channel.peer_incarnation), history)
+                case Kind.METRICS_READ:
+                    self._metrics.request(partial(channel.send, Kind.METRICS, body[:8]))
+                case Kind.SNAPSHOT_REQUEST:
+                    self.snapshots.create()
                 case Kind.DISOWN:
                     raise DamagedDatabase(body.decode())
-                case Kind.IMAGE_INSTALL:
-                    self.images.install(body)
+                case Kind.SNAPSHOT_INSTALL:
+                    self.snapshots.install(body)
                     self.is_stopping = True
                 case _:
                     raise AssertionError(f"{channel.peer} sent a message of kind {kind}")
@@ -362,7 +362,7 @@ class Service:
             except BadBatch as finding:  # all members meet the same error
                 self._log.error("an entry cannot be read to its end", index=index, reason=str(finding))
             if (took_s := system.clock.perf_counter() - began) > self._slow_apply_s:
-                self._tell_slow(index, took_s, len(body))
+                self._log_slow(index, took_s, len(body))
         elif kind == EntryKind.NOOP:  # the first entry of a leader
             self.state.lessor.extend(self.state.now, self._config.election_timeout / 1000)
         elif kind == EntryKind.ATTR and levels.unpack(body[ENTRY.size :], index) is not None:
@@ -371,7 +371,7 @@ class Service:
         marks.applied_index = index
         marks.applied_term = term
 
-    def _tell_slow(self, index: int, took_s: float, size_bytes: int) -> None:
+    def _log_slow(self, index: int, took_s: float, size_bytes: int) -> None:
         self.slow_applies += 1
         facts = {"took": f"{took_s:.6f}s", "expected-duration": f"{self._slow_apply_s:g}s"}
         self._log.warn("apply request took too long", **facts, index=index, size_bytes=size_bytes)
@@ -390,19 +390,19 @@ class Service:
         if may_commit and self.answers.wait_for_compaction(finished) and self.commits.commit():
             self.answers.compacted(finished)
         self.readers.collect()
-        self.answers.tell_waiting(self.state.now)
+        self.answers.answer_v2_waits(self.state.now)
         self.answers.send_late()
         if self._metrics.waiting:
             self._metrics.answer()
 
-    def _tell_watch(self, incarnation: int) -> Callable[[bytes], None]:
-        def told(body: bytes) -> None:
+    def _history_sender(self, incarnation: int) -> Callable[[bytes], None]:
+        def send(body: bytes) -> None:
             if self._watch.peer_incarnation == incarnation:
                 self._watch.send(Kind.HISTORY, body)
 
-        return told
+        return send
 
-    def _tell_applied(self, now: float) -> None:
+    def _report_applied(self, now: float) -> None:
         database = self.state.database
         applied, durable = database.marks.applied_index, database.durable_index
         if self.commits.is_swamped:  # consensus sends further entries only after a report of progress
@@ -410,6 +410,6 @@ class Service:
         if (
             self._started
             and (applied or not self.commits.is_swamped)
-            and self._position.take(applied, durable, now, self._is_quiet)
+            and self._position.is_due(applied, durable, now, self._is_quiet)
         ):
             self._consensus.send(Kind.APPLIED, APPLIED.pack(applied, durable))

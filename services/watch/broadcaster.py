@@ -32,8 +32,8 @@ from quorate.wire.watching import (
     SYNCED,
     WATCH_NEEDS,
     Change,
+    Delivery,
     HistoryRead,
-    Told,
     changes_of,
 )
 
@@ -43,7 +43,7 @@ NO_GROUP: Final = 0
 _FUTURE_GONE_MAX: Final = 1_000
 _GAP_READ: Final = 0  # request id of the hub's own reads
 _UNKNOWN: Final = -1
-_EVENTS: Final = int(Told.EVENTS)
+_EVENTS: Final = int(Delivery.EVENTS)
 
 
 class Hub:
@@ -53,10 +53,10 @@ class Hub:
     KeyValue.
     """
 
-    def __init__(self, ask: Callable[[HistoryRead], None], need: Callable[[bool], None]) -> None:
+    def __init__(self, read_history: Callable[[HistoryRead], None], need: Callable[[bool], None]) -> None:
         self.revision = _UNKNOWN
         self.catch_up = CatchUp()
-        self._ask = ask
+        self._read_history = read_history
         self._need = need
         self._ranges: Ranges[Fan] = Ranges()
         self._workers: list[Worker] = []
@@ -66,7 +66,7 @@ class Hub:
         self._stalled: list[Group] = []  # asked for a revision that storage has not reached yet
         self._previous_groups = 0
         self._previous_needed = False
-        self._previous_told = False  # storage confirmed that its events carry previous values
+        self._previous_requested = False  # storage confirmed that its events carry previous values
         self.is_behind = False  # storage sent nothing while no group waited, and has not yet sent its revision
         self._gap_end = 0  # while a gap is read: its last revision
         self._gap_with_previous = False
@@ -169,7 +169,7 @@ class Hub:
         self._gap_end = 0
         self._early.clear()
         self._early_bytes = 0
-        self._previous_told = False
+        self._previous_requested = False
         self._previous_needed = False
         if self.revision == _UNKNOWN:
             self.revision = revision
@@ -182,9 +182,9 @@ class Hub:
 
     def publish(self, body: bytes) -> None:
         """Publish an EVENTS message of storage."""
-        self._take(body, self._previous_told)
+        self._deliver(body, self._previous_requested)
 
-    def _take(self, body: bytes, with_previous: bool) -> None:
+    def _deliver(self, body: bytes, with_previous: bool) -> None:
         before, after, count = EVENTS.unpack_from(body)
         if after <= self.revision:
             return
@@ -223,8 +223,8 @@ class Hub:
     def needs_confirmed(self, body: bytes) -> None:
         """Take a WATCH_NEEDS answer: what the events of storage carry from now on."""
         needed, _revision = WATCH_NEEDS.unpack_from(body)
-        self._previous_told = bool(needed) and self._previous_needed
-        if self._previous_told:
+        self._previous_requested = bool(needed) and self._previous_needed
+        if self._previous_requested:
             unconfirmed, self._unconfirmed = self._unconfirmed, {}
             self._place_again(unconfirmed, State.UNCONFIRMED)
 
@@ -239,14 +239,14 @@ class Hub:
         """Ask for the next slices of history. Called at the end of each turn of the loop."""
         if self.catch_up and self.revision != _UNKNOWN and not self._gap_end and not self.is_behind:
             for read in self.catch_up.next_reads(self.revision):
-                self._ask(read)
+                self._read_history(read)
 
     def tick(self) -> None:
         """Send progress marks and withdraw needs that no group has any more. Called about once a second."""
         for worker in self._workers:
             if worker.groups and worker.marked_revision != self.revision and self.revision != _UNKNOWN:
                 worker.marked_revision = self.revision
-                worker.send(MARK.pack(Told.MARK, self.revision))
+                worker.send(MARK.pack(Delivery.MARK, self.revision))
         if not self._previous_groups:
             self._announce_needs()
         stalled, self._stalled = self._stalled, []
@@ -281,12 +281,12 @@ class Hub:
                 else:
                     fan.events.append((main, event))
         if touched:
-            self._tell(touched, batch, shared)
+            self._fan_out(touched, batch, shared)
         if self.catch_up.is_reading:
             self.catch_up.publish(batch)
         self.revision = batch.after
 
-    def _tell(self, touched: list[Fan], batch: Batch, shared: bool) -> None:
+    def _fan_out(self, touched: list[Fan], batch: Batch, shared: bool) -> None:
         """Send each fan its events. Events that several fans share cross to a worker once."""
         following = batch.after + 1
         alike: dict[tuple[Worker, tuple[int, ...]], list[Fan]] = {}
@@ -307,12 +307,12 @@ class Hub:
                 head = DELIVER_EVENTS.pack(_EVENTS, events[0][0], following, 1, len(handles) // HANDLE_BYTES)
                 worker.send(head, handles, events[0][1])
             else:
-                worker.tell_handles(fan.handles, events, 0, following)
+                worker.send_handles(fan.handles, events, 0, following)
             fan.events = None
         for (worker, _), fans in alike.items():
             events = fans[0].events
             assert events is not None
-            worker.tell_handles(b"".join([fan.handles for fan in fans]), events, 0, following)
+            worker.send_handles(b"".join([fan.handles for fan in fans]), events, 0, following)
             for fan in fans:
                 fan.events = None
 
@@ -329,7 +329,7 @@ class Hub:
         self._leave(fan, leaving)
         for group in leaving:
             group.next_revision = batch.before + 1
-            worker.send(BEHIND.pack(Told.BEHIND, group.handle, group.next_revision))
+            worker.send(BEHIND.pack(Delivery.BEHIND, group.handle, group.next_revision))
             self.catch_up.add(group, batch.after)
 
     # --- gaps ------------------------------------------------------------------------------------------------
@@ -347,7 +347,7 @@ class Hub:
     def _read_gap(self, last_revision: int) -> None:
         self._gap_end = last_revision
         self._gap_with_previous = self._previous_groups > 0
-        self._ask(
+        self._read_history(
             HistoryRead(
                 _GAP_READ,
                 self.revision + 1,
@@ -372,7 +372,7 @@ class Hub:
         early, self._early = self._early, deque()
         self._early_bytes = 0
         for body, with_previous in early:
-            self._take(body, with_previous)
+            self._deliver(body, with_previous)
 
     def _skip_gap(self, end: int) -> None:
         """The next revisions were compacted. Move all synced groups to catch-up, where each gets its own answer."""
@@ -381,7 +381,7 @@ class Hub:
             for group in synced:
                 self._leave(group.fan, (group,))
                 group.next_revision = self.revision + 1
-                worker.send(BEHIND.pack(Told.BEHIND, group.handle, group.next_revision))
+                worker.send(BEHIND.pack(Delivery.BEHIND, group.handle, group.next_revision))
                 self.catch_up.add(group, end)
         self.revision = end
 
@@ -394,7 +394,7 @@ class Hub:
             heappush(self._future, group)
         elif group.next_revision <= self.revision:
             self.catch_up.add(group, self.revision)
-        elif group.fan.form & PREVIOUS and not self._previous_told:
+        elif group.fan.form & PREVIOUS and not self._previous_requested:
             group.state = State.UNCONFIRMED
             self._unconfirmed[group] = None
         else:
@@ -420,7 +420,7 @@ class Hub:
         fan.add(group)
         group.state = State.SYNCED
         group.next_revision = 0
-        fan.worker.send(SYNCED.pack(Told.SYNCED, group.handle, self.revision, peer.handle if peer else NO_GROUP))
+        fan.worker.send(SYNCED.pack(Delivery.SYNCED, group.handle, self.revision, peer.handle if peer else NO_GROUP))
 
     def _leave(self, fan: Fan, leaving: tuple[Group, ...]) -> None:
         """Take synced groups out of their fan; each gets a fan of its own."""
@@ -455,7 +455,7 @@ class Hub:
                 continue
             following = max(bucket.next_revision, reached + 1)
             if bucket.events:
-                bucket.fan.worker.tell_events(groups, bucket.events, self.revision, following)
+                bucket.fan.worker.send_events(groups, bucket.events, self.revision, following)
             for group in groups:
                 group.next_revision = following
         if complete_revision < cohort.first_revision:
@@ -468,7 +468,7 @@ class Hub:
         for group in cohort.groups:
             if group.next_revision < compact_revision:
                 worker = group.fan.worker
-                worker.send(COMPACTED.pack(Told.COMPACTED, group.handle, compact_revision))
+                worker.send(COMPACTED.pack(Delivery.COMPACTED, group.handle, compact_revision))
                 self.close(worker, group.handle)
         self._place_again(cohort.groups, State.READING)
 
@@ -477,8 +477,8 @@ class Hub:
         confirmation, so that a confirmation never belongs to an older need.
         """
         needed = self._previous_groups > 0
-        if needed == self._previous_needed or (self._previous_needed and not self._previous_told):
+        if needed == self._previous_needed or (self._previous_needed and not self._previous_requested):
             return
         self._previous_needed = needed
-        self._previous_told = False
+        self._previous_requested = False
         self._need(needed)

@@ -132,7 +132,7 @@ class CatchUp:
         if group in self._near:
             del self._near[group]
             return
-        self._take_far(group)
+        self._remove_far(group)
 
     def next_reads(self, revision: int) -> list[HistoryRead]:
         """The next reads to request from storage, with everything below `revision` published. Groups whose stream or
@@ -221,10 +221,10 @@ class CatchUp:
             group for group in self._far_ranges[_range_of(first)] if first.next_revision <= group.next_revision < limit
         ]
         for group in alike:
-            self._take_far(group)
+            self._remove_far(group)
         return [group for group in alike if not _set_aside(group)]
 
-    def _take_far(self, group: Group) -> None:
+    def _remove_far(self, group: Group) -> None:
         groups = self._far[group.stream]
         del groups[group]
         if not groups:

@@ -12,7 +12,7 @@ from enum import IntEnum
 from typing import Final
 
 from quorate.wire.varints import varint
-from quorate.wire.watching import DELIVER_EVENTS, HANDLE_BYTES, Form, Told
+from quorate.wire.watching import DELIVER_EVENTS, HANDLE_BYTES, Delivery, Form
 
 RESPONSE_BYTES_MAX: Final = 512 * 1024  # events that wait are sent together up to this number of revisions
 RESPONSE_REVISIONS_MAX: Final = 1_000  # as in etcd's catch-up
@@ -76,22 +76,22 @@ class Worker:
             stream = self.streams[number] = Stream(number)
         return stream
 
-    def tell_events(
+    def send_events(
         self, groups: tuple[Group, ...] | list[Group], events: list[Encoded], header_revision: int, next_revision: int
     ) -> None:
         """Send `groups` all of `events`, which are in order and consist of whole revisions, in as few responses as the
         limits allow. With `header_revision` 0 each response carries the revision of its last event.
         """
         handles = b"".join([group.handle.to_bytes(HANDLE_BYTES, "little") for group in groups])
-        self.tell_handles(handles, events, header_revision, next_revision)
+        self.send_handles(handles, events, header_revision, next_revision)
 
-    def tell_handles(self, handles: bytes, events: list[Encoded], header_revision: int, next_revision: int) -> None:
-        """The same as `tell_events`, with packed handles."""
+    def send_handles(self, handles: bytes, events: list[Encoded], header_revision: int, next_revision: int) -> None:
+        """The same as `send_events`, with packed handles."""
         count = len(handles) // HANDLE_BYTES
         for part in _responses(events) if len(events) > 1 else (events,):
             last = part[-1][0]
             following = next_revision if part[-1] is events[-1] else last + 1
-            head = DELIVER_EVENTS.pack(Told.EVENTS, header_revision or last, following, len(part), count)
+            head = DELIVER_EVENTS.pack(Delivery.EVENTS, header_revision or last, following, len(part), count)
             self.send(head, handles, *[encoded for _, encoded in part])
 
 

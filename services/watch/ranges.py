@@ -85,14 +85,14 @@ class Ranges(Generic[Target]):
             if self._lone_keys.get(key) is target:
                 del self._lone_keys[key]
             else:
-                _take_out(self._keys, key, target)
+                _discard(self._keys, key, target)
             return
         prefix = _prefix_of(key, range_end)
         table = None if prefix is None else self._prefixes.get(len(prefix))
         if prefix is None or table is None or target not in table.get(prefix, ()):
             self._tree = _remove(self._tree, key, range_end, target)
             return
-        _take_out(table, prefix, target)
+        _discard(table, prefix, target)
         if not table:
             del self._prefixes[len(prefix)]
             self._lengths = tuple(self._prefixes.items())
@@ -109,7 +109,7 @@ def _prefix_of(key: bytes, range_end: bytes) -> bytes | None:
     return key if range_end == prefix_end(key) else None
 
 
-def _take_out(table: dict[bytes, tuple[Target, ...]], key: bytes, target: Target) -> None:
+def _discard(table: dict[bytes, tuple[Target, ...]], key: bytes, target: Target) -> None:
     rest = tuple(one for one in table[key] if one is not target)
     assert len(rest) == len(table[key]) - 1, "a target is in a range once"
     if rest:

@@ -15,13 +15,13 @@ _PATH_BYTES: Final = Struct("<H")
 
 
 def pack_order(target: str, members: bytes) -> bytes:
-    """Pack the body of Op.SNAPSHOT: the path of the socket, and the members as a MemberListResponse."""
+    """Pack the body of Op.BACKUP: the path of the socket, and the members as a MemberListResponse."""
     path = target.encode()
     return _PATH_BYTES.pack(len(path)) + path + members
 
 
 def unpack_order(body: bytes) -> tuple[str, bytes]:
-    """Unpack the body of Op.SNAPSHOT."""
+    """Unpack the body of Op.BACKUP."""
     (length,) = _PATH_BYTES.unpack_from(body)
     end = _PATH_BYTES.size + length
     return body[_PATH_BYTES.size : end].decode(), body[end:]

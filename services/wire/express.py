@@ -202,22 +202,22 @@ class Express:
             self._events = self._loop.poll(0)
         return self._inbox in dict(self._events)
 
-    def receive(self, take: Callable[[zmtp.Frame], bool]) -> None:
-        """Pass every frame that has arrived to `take`. `take` returns False for a frame whose predecessors are missing.
-        That frame and those behind it are passed again next time, and until then nothing more is read from the
+    def receive(self, accept: Callable[[zmtp.Frame], bool]) -> None:
+        """Pass every frame that has arrived to `accept`. `accept` returns False for a frame whose predecessors are
+        missing. That frame and those behind it are passed again next time, and until then nothing more is read from the
         neighbour. Raises BrokenLink.
         """
         if self._held:
             held, self._held = self._held, []
             for inlet in held:
                 frames, inlet.waiting = inlet.waiting, []
-                if self._pass(inlet, frames, take):
+                if self._pass(inlet, frames, accept):
                     self._loop.register(inlet.link.fileno(), select.EPOLLIN)
         events, self._events = self._events, []
         for descriptor, kinds in events:
             end = self._ends.get(descriptor)
             if isinstance(end, Inlet):
-                self._read(end, take)
+                self._read(end, accept)
             elif end is not None:
                 self._serve(end, kinds)
             elif descriptor == self._listener.fileno():
@@ -229,17 +229,17 @@ class Express:
             end.link.close()
         self._loop.close()
 
-    def _read(self, inlet: Inlet, take: Callable[[zmtp.Frame], bool]) -> None:
+    def _read(self, inlet: Inlet, accept: Callable[[zmtp.Frame], bool]) -> None:
         frames = inlet.read()
         if frames is None:
             del self._ends[inlet.link.fileno()]
             inlet.link.close()
-        elif frames and not self._pass(inlet, frames, take):
+        elif frames and not self._pass(inlet, frames, accept):
             self._loop.unregister(inlet.link.fileno())
 
-    def _pass(self, inlet: Inlet, frames: list[zmtp.Frame], take: Callable[[zmtp.Frame], bool]) -> bool:
+    def _pass(self, inlet: Inlet, frames: list[zmtp.Frame], accept: Callable[[zmtp.Frame], bool]) -> bool:
         for position, frame in enumerate(frames):
-            if not take(frame):
+            if not accept(frame):
                 inlet.waiting = frames[position:]
                 self._held.append(inlet)
                 return False

@@ -58,7 +58,7 @@ class Caller(NamedTuple):
         return cls(identity[_REVISION.size :].decode(), auth_revision)
 
 
-UNJUDGED: Final = Caller("", 0).pack()  # a caller whose token was not checked, because auth was off
+UNCHECKED: Final = Caller("", 0).pack()  # a caller whose token was not checked, because auth was off
 
 
 class TokenGrant(NamedTuple):

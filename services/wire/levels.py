@@ -4,7 +4,7 @@ Each version knows the features up to some level and says so when it connects to
 nothing and knows level 0. The *level of the cluster* begins at 0. The first use of a feature raises it, by an entry in
 the log, and only while all members are connected and know the new level.
 
-Commands, entry kinds, frames and images that need a level come after this entry, so a member that does not know the
+Commands, entry kinds, frames and snapshots that need a level come after this entry, so a member that does not know the
 level never gets to them. Version 0.1.0 cannot read the entry and refuses it. Later versions stop with `Level.demand`.
 
 A new feature needs a line below, and the api process asks `api.calls.gate` before it uses the feature.

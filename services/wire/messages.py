@@ -24,10 +24,10 @@ last column says how the neighbours recover.
 | WATCH_IDLE    | watch → storage                  | sent after every hello and at every change                        |
 | WATCH         | api → watch                      | api registers its live watchers again                             |
 | DELIVER       | watch → api                      | api registers again at the next revision                          |
-| IMAGE_TAKE, IMAGE_TAKEN, IMAGE_INSTALL | consensus ↔ storage | consensus retries                                     |
+| SNAPSHOT_*    | consensus ↔ storage              | consensus retries                                                 |
 | DISOWN        | consensus → storage              | sent again after the next hello                                   |
 | SPACE         | storage → api                    | the next one replaces it; storage checks the quota again          |
-| STATS_READ, STATS | any → any                    | the scrape lacks the metrics of that process                      |
+| METRICS_READ, METRICS | any → any                | the scrape lacks the metrics of that process                      |
 | AUTH          | storage → api                    | sent with every hello of storage and at every change              |
 | DIRECT        | consensus ↔ storage → api        | a restarted storage has no permission until consensus grants one  |
 | DIRECT_READ   | api → storage → api              | api retries through consensus                                     |
@@ -78,11 +78,11 @@ class Kind(IntEnum):
     WATCH_NEEDS = 15
     WATCH = 16
     DELIVER = 17
-    IMAGE_TAKE = 18  # empty: write an image of the database and return its path
-    IMAGE_TAKEN = 19  # Image
-    IMAGE_INSTALL = 20  # Image: replace the database by this file; storage then says hello again
-    STATS_READ = 21  # request id (8 bytes, little endian); from an api worker to another also its number (1 byte)
-    STATS = 22  # request id, then Prometheus text of this process
+    SNAPSHOT_REQUEST = 18  # empty: write a snapshot of the database and return its path
+    SNAPSHOT_READY = 19  # SNAPSHOT_POSITION
+    SNAPSHOT_INSTALL = 20  # SNAPSHOT_POSITION: replace the database by this file; storage then says hello again
+    METRICS_READ = 21  # request id (8 bytes, little endian); from an api worker to another also its number (1 byte)
+    METRICS = 22  # request id, then Prometheus text of this process
     AUTH = 23  # wire.identity.AuthState: api must discard what it has cached about callers
     WATCH_IDLE = 25  # one byte, 1: no watchers, so changes need not be published; 0: there are some; echoed in reply
     SPACE = 24  # Space
@@ -127,7 +127,7 @@ class Op(IntEnum):
     HASH = 14
     HASH_KV = 15
     DEFRAGMENT = 16
-    SNAPSHOT = 17  # wire.backups; the answer is empty once the backup is being sent, else the reason for the failure
+    BACKUP = 17  # wire.backups; the answer is empty once the backup is being sent, else the reason for the failure
     COMPACTED = 22  # revision u64: answered when compaction up to it has removed everything from the disk
     CORRUPT_CHECK = 18  # proposed by storage, as the next two: every member hashes its history here and reports it
     CORRUPT_REPORT = 19  # log index of the check u64, member id u64, hash u32
@@ -325,14 +325,14 @@ APPLIED: Final = Struct("<QQ")  # applied index, durable applied index (committe
 APPLIED_AGAIN_S: Final = 0.45  # an unchanged position is repeated in the first turn after this time, as a sign of life
 # durable applied index: earlier entries can be dropped; whether the database replaces a damaged one
 STORAGE_HELLO: Final = Struct("<QB")
-STORAGE_PLACE: Final = Struct("<QQ")  # follows it: applied index and its term; older versions of storage omit them
+STORAGE_POSITION: Final = Struct("<QQ")  # follows it: applied index and its term; older versions of storage omit them
 STORAGE_LINEAGE: Final = Struct("<QQQ")  # follows the place: wire.lineage.Lineage; omitted up to version 0.2.0
 STORAGE_PID: Final = Struct("<I")  # follows the lineage: the process, whose processor time shows that it is busy
 SPACE: Final = Struct("<q")  # bytes that fit under the quota, negative when it is used up; UNBOUNDED without one
 UNBOUNDED: Final = (1 << 63) - 1
 # cluster id, member id, term, leader id (0: none), commit index, is leader, is learner, is published, level
 ROLE: Final = Struct("<QQQQQBBBB")
-IMAGE: Final = Struct("<QQ")  # log index and term of the image; then the path as UTF-8
+SNAPSHOT_POSITION: Final = Struct("<QQ")  # log index and term of the snapshot; then the path as UTF-8
 DIRECT: Final = Struct("<IQQ")  # incarnation of consensus, number, log index that must be applied (0: withdrawn)
 YES, NO = b"\1", b"\0"  # the bodies of WATCH_IDLE, and of DIRECT to api
 DIRECT_REFUSED: Final = Struct("<QI")  # chunk number, worker incarnation
@@ -353,9 +353,11 @@ class ClusterOp(IntEnum):
     STATUS = 7  # consensus' part of StatusResponse: leader, raftIndex, raftTerm, isLearner
     DOWNGRADE = 8
     VERSION = 9  # the answer is a DowngradeResponse with the cluster version, empty while there is none
-    IMAGE = 10  # between members only, not answered: the sender needs an image of the database that reaches this index
+    SNAPSHOT = (
+        10  # between members only, not answered: the sender needs a snapshot of the database that reaches this index
+    )
     LEVEL = 11  # one byte: raise the cluster to this level of features (wire.levels), unless it has it
-    FIGURES = 12  # for the v2 API of the same node; the answer is a google.protobuf.StringValue with JSON
+    TRAFFIC = 12  # for the v2 API of the same node; the answer is a google.protobuf.StringValue with JSON
 
 
 @dataclass(frozen=True, slots=True)

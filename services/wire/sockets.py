@@ -186,7 +186,7 @@ class Channel:
         socket.connect(f"ipc://{socket_path(self._endpoint.run_directory, self.peer)}")
         return socket
 
-    def _say_hello(self) -> None:
+    def _send_hello(self) -> None:
         endpoint = self._endpoint
         header = _FRAME.pack(
             _MAGIC,
@@ -211,7 +211,7 @@ class Channel:
         if abilities & _HAS_LANE and lanes is not None:
             self._outlet = lanes.connect(express_path(socket_path(self._endpoint.run_directory, self.peer)))
 
-    def _meet(self, incarnation: int) -> None:
+    def _begin_incarnation(self, incarnation: int) -> None:
         """Start a channel to a new incarnation of the neighbour. Drops the messages for its predecessor."""
         self._disconnect()
         self._socket = self._connect()
@@ -285,7 +285,7 @@ class Endpoint:
         """Open a channel to `peer`. `hello()` makes our hello, at each handshake."""
         channel = Channel(self, peer, hello)
         self.channels[peer] = self._senders[_sender_of(*peer)] = channel
-        channel._say_hello()
+        channel._send_hello()
         return channel
 
     def fileno(self) -> int:
@@ -319,7 +319,7 @@ class Endpoint:
         if lanes.poll_inbox() or self.has_more:
             self._receive_mail(batches, frames_max)
         if len(batches) < frames_max:
-            lanes.receive(lambda frame: self._take(frame, batches))
+            lanes.receive(lambda frame: self._accept_frame(frame, batches))
         if self._gaps:
             self.check_gaps()
         return batches
@@ -345,11 +345,11 @@ class Endpoint:
             if not int(inbox.get(zmq.EVENTS)) & _READABLE:  # cheaper than catching zmq.Again
                 self.has_more = False
                 return
-            is_next = self._take(inbox.recv(zmq.NOBLOCK), batches)
+            is_next = self._accept_frame(inbox.recv(zmq.NOBLOCK), batches)
             assert is_next, "libzmq keeps the order of frames"
         self.has_more = True
 
-    def _take(self, frame: zmtp.Frame, batches: list[tuple[Channel, list[Message]]]) -> bool:
+    def _accept_frame(self, frame: zmtp.Frame, batches: list[tuple[Channel, list[Message]]]) -> bool:
         """Add the messages of a frame to `batches`. Returns False if frames sent before it have not arrived yet."""
         magic, kind, part, abilities, number, sender, receiver, sequence = _FRAME.unpack_from(frame)
         assert magic == _MAGIC, "a frame of another protocol on a local socket"
@@ -398,10 +398,10 @@ class Endpoint:
             channel = self.channels[address] = Channel(self, address, make_hello)
             self._senders[_sender_of(*address)] = channel
         if sender != channel.peer_incarnation:
-            channel._meet(sender)
-            channel._say_hello()
+            channel._begin_incarnation(sender)
+            channel._send_hello()
         elif receiver != self.incarnation:
-            channel._say_hello()
+            channel._send_hello()
         if receiver == self.incarnation and not channel.opened:
             channel._open(abilities)
             self._on_open(channel, hello)

@@ -22,7 +22,7 @@ from quorate.wire.messages import EVENT
 # Messages between api and watch
 
 
-class Ask(IntEnum):
+class WatchOp(IntEnum):
     """First byte of WATCH, from an api worker."""
 
     OPEN = 1  # a new group; answered by SYNCED when it has reached the current revision
@@ -34,7 +34,7 @@ class Ask(IntEnum):
     FORGET = 7  # the stream is closed, and its groups were closed before
 
 
-class Told(IntEnum):
+class Delivery(IntEnum):
     """First byte of DELIVER, to an api worker."""
 
     EVENTS = 1
@@ -58,7 +58,7 @@ class Form(IntFlag):
 OPEN: Final = Struct("<BQQQBI")  # op, handle, stream, first revision, Form, length of key; key, range end
 JOIN: Final = Struct("<BQQ")  # op, handle, handle of the group to join
 STREAM: Final = Struct("<BQ")  # HOLD, RESUME, FORGET: stream
-PROGRESS_ASK: Final = Struct("<BQ")  # op, token
+PROGRESS_REQUEST: Final = Struct("<BQ")  # op, token
 HANDLE_BYTES: Final = 8  # handles of CLOSE and EVENTS are packed one after the other, little endian
 
 DELIVER_EVENTS: Final = Struct("<BQQII")
@@ -77,7 +77,7 @@ MARK: Final = Struct("<BQ")  # revision
 
 def pack_open(handle: int, stream: int, first_revision: int, form: int, key: bytes, range_end: bytes) -> bytes:
     """`key` is never empty; `range_end` as in etcd: empty for one key, a zero byte for everything from `key` on."""
-    return OPEN.pack(Ask.OPEN, handle, stream, first_revision, form, len(key)) + key + range_end
+    return OPEN.pack(WatchOp.OPEN, handle, stream, first_revision, form, len(key)) + key + range_end
 
 
 # Messages between watch and storage

@@ -79,14 +79,14 @@ class Connection:
             if flags == _LONG and self.is_ready:
                 messages.append(data[start:after] if after - start <= _LARGE_BYTES else memoryview(data)[start:after])
             else:
-                self._take_rare(flags, data[start:after], messages)
+                self._on_rare_frame(flags, data[start:after], messages)
             position = after
         if position < end:
             self._rest.append(data[position:])
         self.missing = missing
         return messages
 
-    def _take_rare(self, flags: int, body: bytes, messages: list[Frame]) -> None:
+    def _on_rare_frame(self, flags: int, body: bytes, messages: list[Frame]) -> None:
         if flags & _COMMAND:
             if not self.is_ready:
                 _check_ready(body, self._other)

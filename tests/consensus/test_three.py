@@ -89,7 +89,7 @@ class Node:
         return self.is_running and bool(self.api.roles) and self.api.roles[-1].is_leader and self.api.channel.opened
 
     def install_image(self) -> None:
-        """Install the image and reconnect, as storage does on request."""
+        """Install the snapshot and reconnect, as storage does on request."""
         assert self.storage is not None
         index, _term, path = self.storage.installed[-1]
         self.state[:] = read_image(path)

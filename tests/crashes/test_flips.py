@@ -27,7 +27,7 @@ from quorate.consensus.members.membership import Member as ClusterMember
 from quorate.consensus.members.membership import Membership, Meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
-from quorate.consensus.recovery.lost_log import Help
+from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.recovery.replacement import Claim, Grant
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.member_list import Known
@@ -141,7 +141,7 @@ def check_healing(config: Config, membership: Membership) -> None:
     def nobody(_url: str, _timeout: float) -> Known:
         raise OSError
 
-    start = bootstrap.start(config, nobody, SEGMENT_BYTES, Help(ask))
+    start = bootstrap.start(config, nobody, SEGMENT_BYTES, Hooks(ask))
     assert (FRESH_ID, 0) == (start.meta.member_id, start.wal.last_index)
     assert start.wal.member_id == FRESH_ID
     start.wal.abandon()

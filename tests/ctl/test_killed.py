@@ -51,7 +51,7 @@ def member(path: Path, rounds: int = 1) -> Member:
 @pytest.fixture
 def backup(tmp_path: Path) -> Path:
     made = member(tmp_path / "old" / "db")
-    content = snapshot.take(made.state.database).path.read_bytes()
+    content = snapshot.create(made.state.database).path.read_bytes()
     made.close()
     path = tmp_path / "backup.db"
     path.write_bytes(content + sha256(content).digest())
@@ -117,7 +117,7 @@ def test_a_killed_defragmentation_leaves_the_old_or_the_new_database(
 
 def test_a_killed_installation_of_an_image_can_be_completed(environment: dict[str, str], tmp_path: Path) -> None:
     source = member(tmp_path / "source" / "db")
-    image = snapshot.take(source.state.database)
+    image = snapshot.create(source.state.database)
     source.close()
     place = tmp_path / "place"
     database, arrived = place / "db", place / image.path.name

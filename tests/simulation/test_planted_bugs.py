@@ -151,7 +151,7 @@ def ignores_the_old_half_of_a_joint_configuration(patch: pytest.MonkeyPatch) -> 
 
 def installs_old_snapshots(patch: pytest.MonkeyPatch) -> None:
     def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
-        replication.hear_leader(state, message.from_id)
+        replication.follow_leader(state, message.from_id)
         state.commit_index = min(state.commit_index, message.snapshot.index - 1)
         state.restore(message.snapshot)
         state.verified_index = message.snapshot.index

@@ -10,7 +10,7 @@ from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.headers import OutOfSpace, failed
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
-from quorate.storage.read_requests import ReadRequests
+from quorate.storage.read_requests import ReadHandler
 from quorate.storage.reads.scans import Deferred, Scan
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -55,7 +55,7 @@ class Member:
         self.headers.identify(CLUSTER_ID, MEMBER_ID)
         self.headers.reach_term(self.term)
         self.applier = Applier(self.state)
-        self.reads = ReadRequests(self.state)
+        self.reads = ReadHandler(self.state)
         self.compaction = Compaction(self.state.store)
         for index in range(self.state.database.marks.applied_index, len(self.log)):
             self._apply_entry(index)

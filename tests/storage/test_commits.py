@@ -174,7 +174,7 @@ def test_a_stop_with_a_full_disk_is_clean(ring: Ring) -> None:
 TAKES_ROOM = {
     "a hash of the keys": pack_command(Op.HASH_KV, b""),
     "a hash of everything": pack_command(Op.HASH, b""),
-    "a backup": pack_command(Op.SNAPSHOT, pack_order("/nowhere", b"")),
+    "a backup": pack_command(Op.BACKUP, pack_order("/nowhere", b"")),
     "a large range": get(b"\0", b"\0"),
     "a defragmentation": pack_command(Op.DEFRAGMENT, b""),
     "the end of a compaction": pack_command(Op.COMPACTED, (21).to_bytes(8, "little")),
@@ -186,7 +186,7 @@ def test_with_a_full_disk_no_waiting_request_is_forgotten(
     ring: Ring, command: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ranges, "INLINE_KEYS_MAX", 0)
-    monkeypatch.setattr(commits, "DISK_FULL_SECONDS", 0.1)
+    monkeypatch.setattr(commits, "DISK_FULL_S", 0.1)
     execute = ring.state.database.connection.execute
     (pages,) = execute("PRAGMA page_count").fetchone()
     execute(f"PRAGMA max_page_count = {pages}")

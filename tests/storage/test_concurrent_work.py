@@ -1,4 +1,4 @@
-"""Images, defragmentation and long reads of history, while storage does other work."""
+"""Snapshots, defragmentation and long reads of history, while storage does other work."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from quorate.proto import rpc_pb2
 from quorate.storage.db import snapshot
 from quorate.storage.mvcc.events import History
-from quorate.wire.messages import IMAGE, Kind, Op, pack_command, unpack_results
+from quorate.wire.messages import SNAPSHOT_POSITION, Kind, Op, pack_command, unpack_results
 from quorate.wire.watching import HISTORY_READ
 from tests.storage.test_service import Ring, get, put, ring
 
@@ -20,14 +20,14 @@ __all__ = ["ring"]
 WITHIN_S = 5.0
 
 
-def test_an_image_that_arrives_during_a_defragmentation_replaces_the_file(ring: Ring) -> None:
-    """etcd #20650, #20271: the defragmentation replaced the file of the image with its own."""
+def test_a_snapshot_that_arrives_during_a_defragmentation_replaces_the_file(ring: Ring) -> None:
+    """etcd #20650, #20271: the defragmentation replaced the file of the snapshot with its own."""
     ring.entry(put(b"kept", b"in the image"))
     ring.results()
-    ring.consensus.channel.send(Kind.IMAGE_TAKE)
-    ring.until(lambda: ring.consensus.of(Kind.IMAGE_TAKEN))
-    (body,) = ring.consensus.of(Kind.IMAGE_TAKEN)
-    image = Path(body[IMAGE.size :].decode())
+    ring.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
+    ring.until(lambda: ring.consensus.of(Kind.SNAPSHOT_READY))
+    (body,) = ring.consensus.of(Kind.SNAPSHOT_READY)
+    image = Path(body[SNAPSHOT_POSITION.size :].decode())
     arrived = image.with_name("arrived.db")
     arrived.write_bytes(image.read_bytes())
     fill_and_free(ring)
@@ -36,9 +36,9 @@ def test_an_image_that_arrives_during_a_defragmentation_replaces_the_file(ring: 
     before = ring.state.database.size_bytes
     ring.until(lambda: ring.state.database.size_bytes < before)
     assert ring.service.vacuum.is_due, "the defragmentation is under way"
-    ring.consensus.channel.send(Kind.IMAGE_INSTALL, body[: IMAGE.size] + str(arrived).encode())
+    ring.consensus.channel.send(Kind.SNAPSHOT_INSTALL, body[: SNAPSHOT_POSITION.size] + str(arrived).encode())
     ring.until(lambda: ring.service.is_stopping)
-    assert ring.service.images.to_install == arrived
+    assert ring.service.snapshots.to_install == arrived
     ring.stop_storage()
     snapshot.install(arrived, ring.state.database.path)
     with closing(sqlite3.connect(ring.state.database.path)) as connection:

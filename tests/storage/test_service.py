@@ -307,7 +307,7 @@ def test_a_defragmentation_does_not_interrupt_other_work(ring: Ring) -> None:
 
 @pytest.mark.parametrize("is_busy", [True, False])
 def test_a_defragmentation_beside_requests_syncs_in_small_steps(ring: Ring, monkeypatch, is_busy: bool) -> None:
-    monkeypatch.setattr(background, "BUSY_SECONDS", 1e9 if is_busy else -1)
+    monkeypatch.setattr(background, "BUSY_S", 1e9 if is_busy else -1)
     for number in range(10):
         ring.entry(*[put(b"k%d" % number, b"v" * 2000)] * 100)
     ring.results(10)
@@ -445,9 +445,9 @@ def test_a_disarmed_alarm_is_raised_again_at_once(ring: Ring) -> None:
 def test_metrics_are_sent_on_request(ring: Ring) -> None:
     ring.entry(put(b"a"), put(b"b"))
     ring.results()
-    ring.api.channel.send(Kind.STATS_READ, (7).to_bytes(8, "little"))
-    ring.until(lambda: ring.api.of(Kind.STATS))
-    (body,) = ring.api.of(Kind.STATS)
+    ring.api.channel.send(Kind.METRICS_READ, (7).to_bytes(8, "little"))
+    ring.until(lambda: ring.api.of(Kind.METRICS))
+    (body,) = ring.api.of(Kind.METRICS)
     assert body[:8] == (7).to_bytes(8, "little")
     assert b"\netcd_debugging_mvcc_keys_total 2.0\n" in body
     assert b"\netcd_mvcc_put_total 2.0\n" in body
@@ -465,7 +465,7 @@ def proposed(ring: Ring, op: Op) -> list[bytes]:
 
 
 def test_a_corruption_check_names_the_differing_member(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(corruption, "SETTLE_SECONDS", 0.1)
+    monkeypatch.setattr(corruption, "SETTLE_S", 0.1)
     ring.entry(put(b"a", b"1"))
     ring.entry(pack_command(Op.CORRUPT_CHECK, b""))
     ring.until(lambda: proposed(ring, Op.CORRUPT_REPORT))

@@ -106,7 +106,7 @@ class Neighbours:
             self.service.turn(1)
             for _, messages in self.api.receive():
                 for kind, body in messages:
-                    if kind == Kind.STATS:
+                    if kind == Kind.METRICS:
                         self.figures = body
                     else:
                         self.watches.deliver(body)
@@ -207,7 +207,7 @@ def test_the_metrics_count_groups_and_streams(node: Neighbours) -> None:
     node.until(lambda: waiter.synced == 1)
     node.put(b"a")
     node.until(lambda: len(waiter.keys) == 1)
-    node.api.channels[Address(Part.WATCH)].send(Kind.STATS_READ, bytes(8))
+    node.api.channels[Address(Part.WATCH)].send(Kind.METRICS_READ, bytes(8))
     node.until(lambda: bool(node.figures))
     assert b"\nquorate_watch_groups 1\n" in node.figures
     assert b"\netcd_debugging_mvcc_watch_stream_total 1\n" in node.figures

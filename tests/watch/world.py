@@ -228,7 +228,7 @@ class World:
         """Start a new watch process in place of a killed one."""
         for link in (self.to_hub_from_storage, self.to_hub_from_api, self.to_storage, self.to_api):
             link.cut()
-        hub = self.hub = Hub(self._ask_storage, self._need)
+        hub = self.hub = Hub(self._send_to_storage, self._need)
         worker = self.worker = hub.add_worker(self._tell_api)
         self.previous_needed = False
 
@@ -270,7 +270,7 @@ class World:
         """A request of a client's stream to storage."""
         self.answers.send(lambda: answered("", header(self.applied)))
 
-    def _ask_storage(self, read: HistoryRead) -> None:
+    def _send_to_storage(self, read: HistoryRead) -> None:
         self.to_storage.send(lambda: self._answer(read))
 
     def _answer(self, read: HistoryRead) -> None:

@@ -135,7 +135,7 @@ def _refusal(reader: Callable[[Path], None], path: Path) -> str | None:
         reader(copy)
     except click.ClickException as error:
         return _sentence(error.format_message())
-    except (OperatorError, DamagedDatabase, BboltError, snapshot.BadImage) as error:
+    except (OperatorError, DamagedDatabase, BboltError, snapshot.BadSnapshot) as error:
         return _sentence(str(error))
     except sqlite3.DatabaseError as error:
         if reader is _installed and not means_damage(error):

@@ -21,7 +21,7 @@ from harness.fakes.neighbours import NoNetwork
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers import raft as of_raft
-from quorate.consensus.cluster.attributes import Gate, Publisher
+from quorate.consensus.cluster.attributes import AttributePublisher, Gate
 from quorate.consensus.cluster.calls import Calls, Reports
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
@@ -55,7 +55,7 @@ from quorate.wire.errors import EtcdError
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,
-    IMAGE,
+    SNAPSHOT_POSITION,
     START,
     STORAGE_HELLO,
     ClusterOp,
@@ -167,7 +167,7 @@ class World:
         reports = Reports(lambda: driver.stream.applied_index, list, str, driver.snapshots.send)
         rules = Rules(strict=True, learners_max=1)
         self.calls = Calls(driver.replica, rules, gate, driver.reads, driver.direct_reads, reports)
-        publisher = Publisher(driver.replica, gate, "one", ["http://m1:2379"], driver.roles.on_published)
+        publisher = AttributePublisher(driver.replica, gate, "one", ["http://m1:2379"], driver.roles.on_published)
         self.on_tick = publisher.propose_missing
         self.applied_index = 0
         self.counted_on = 0  # the last entry that a leader assumed to be acknowledged, since the last turn
@@ -176,7 +176,7 @@ class World:
 
     def on_peer_message(self, message: PeerMessage) -> None:
         if isinstance(message, frames.Call | frames.CallReply):
-            self.calls.take_peer(message)
+            self.calls.on_peer_call(message)
 
     def on_membership_change(self) -> None:
         return
@@ -218,8 +218,8 @@ class World:
                 assert index == self.applied_index + 1, "a hole in what storage is handed"
                 self.applied_index = index
                 return [(Kind.APPLIED, APPLIED.pack(index, index))]
-            case Kind.IMAGE_INSTALL:
-                (index, _) = IMAGE.unpack_from(body)
+            case Kind.SNAPSHOT_INSTALL:
+                (index, _) = SNAPSHOT_POSITION.unpack_from(body)
                 assert index > self.applied_index, "an image takes applied entries back"
                 self.applied_index = index
                 self._say_hello(Address(Part.STORAGE), STORAGE_HELLO.pack(index, index & 1))

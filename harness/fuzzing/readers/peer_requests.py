@@ -13,7 +13,7 @@ from quorate.consensus.peers.handshake import (
     BadRequest,
     Hello,
     answer,
-    judge_hello,
+    check_hello,
     pack_hello,
     pack_response,
     parse_hello,
@@ -52,7 +52,7 @@ def run(data: bytes) -> bool:
             if hello is None:
                 _check_answer(answer(request, MEMBERSHIP, has_leader=len(data) % 2 == 0, seen_index=len(data) % 3))
             else:
-                status, reason = judge_hello(hello, MEMBERSHIP, 2)
+                status, reason = check_hello(hello, MEMBERSHIP, 2)
                 _check_answer(pack_response(status, reason.encode(), "text/plain", MEMBERSHIP.cluster_id))
                 assert hello.kind in ("urgent", "bulk", "snapshot")
                 assert 0 <= hello.from_id < 1 << 64

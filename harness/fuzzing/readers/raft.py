@@ -63,7 +63,7 @@ class Member:
         self.entries: list[Entry] = []
         self.base = (0, 0, conf)  # index, term and configuration before the first entry
         self.handed: dict[int, Entry] = {}
-        self.handed_index = 0
+        self.delivered_index = 0
         self.taken = self.dropped = 0
         self.core = self._start()
 
@@ -89,7 +89,7 @@ class Member:
     def restart(self) -> None:
         """Restart from the disk, as after a crash."""
         self.core = self._start()
-        self.handed_index = self.base[0]
+        self.delivered_index = self.base[0]
 
     def receive(self, message: Message) -> None:
         """Receive a message from a peer."""
@@ -124,18 +124,18 @@ class Member:
                 self._write(ready)
                 core.on_persisted(ready.number)
             for entry in ready.committed:
-                assert entry.index == self.handed_index + 1, "a hole in what is applied"
+                assert entry.index == self.delivered_index + 1, "a hole in what is applied"
                 assert self.handed.setdefault(entry.index, entry) == entry, "a committed entry was replaced"
-                self.handed_index = entry.index
+                self.delivered_index = entry.index
             if ready.committed:
-                core.on_applied(self.handed_index)
+                core.on_applied(self.delivered_index)
         self._check()
 
     def _write(self, ready: raft.Ready) -> None:
         if ready.snapshot is not None:
             index, term, conf = ready.snapshot
-            assert index > self.handed_index, "a snapshot took applied entries back"
-            self.base, self.entries, self.handed_index = (index, term, conf), [], index
+            assert index > self.delivered_index, "a snapshot took applied entries back"
+            self.base, self.entries, self.delivered_index = (index, term, conf), [], index
         if ready.entries:
             del self.entries[ready.entries[0].index - self.base[0] - 1 :]
             assert ready.entries[0].index == self.base[0] + len(self.entries) + 1

@@ -15,7 +15,7 @@ from quorate.storage.mvcc.events import pack_events
 from quorate.watch import broadcaster, groups
 from quorate.wire import messages
 from quorate.wire.messages import EVENTS, Kind, Part
-from quorate.wire.watching import MARK, Told
+from quorate.wire.watching import MARK, Delivery
 
 Patch = pytest.MonkeyPatch
 
@@ -34,7 +34,7 @@ def a_gap_is_skipped(patch: Patch) -> None:
 
 def replayed_events_are_sent_again(patch: Patch) -> None:
     """etcd #15271, #17247: a watch goes back in time."""
-    take = broadcaster.Hub._take
+    take = broadcaster.Hub._deliver
 
     def _take(self: Any, body: bytes, with_previous: bool) -> None:
         before, after, _count = EVENTS.unpack_from(body)
@@ -42,7 +42,7 @@ def replayed_events_are_sent_again(patch: Patch) -> None:
             self.revision = before
         take(self, body, with_previous)
 
-    patch.setattr(broadcaster.Hub, "_take", _take)
+    patch.setattr(broadcaster.Hub, "_deliver", _take)
 
 
 def a_restarted_watch_process_begins_at_the_present(patch: Patch) -> None:
@@ -71,7 +71,7 @@ def a_progress_mark_is_too_high(patch: Patch) -> None:
 
     class Generous:
         @staticmethod
-        def pack(kind: Told, revision: int) -> bytes:
+        def pack(kind: Delivery, revision: int) -> bytes:
             return MARK.pack(kind, revision + 2)
 
     patch.setattr(broadcaster, "MARK", Generous)
@@ -152,8 +152,8 @@ def direct_reads_continue_with_more_voters(patch: Patch) -> None:
 
 
 def direct_reads_start_before_the_replay_ends(patch: Patch) -> None:
-    tell = reads.DirectReads._tell
-    patch.setattr(reads.DirectReads, "_tell", lambda self, index: tell(self, min(index, 1)))
+    tell = reads.DirectReads._send_permission
+    patch.setattr(reads.DirectReads, "_send_permission", lambda self, index: tell(self, min(index, 1)))
 
 
 def answers_for_a_predecessor_are_accepted(patch: Patch) -> None:

@@ -252,7 +252,7 @@ BUGS: Final[tuple[Bug, ...]] = (
         ("keys",),
         nodes=3,
         seconds=20,
-        catchup_entries=100_000,  # else the member would heal from an image by chance
+        catchup_entries=100_000,  # else the member would heal from a snapshot by chance
     ),
     Bug(sick.a_database_is_continued_by_its_index_alone, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),
     Bug(sick.an_emptied_founder_votes, "here", 0, LAST_COPY, ("keys",), 3, seconds=20),

@@ -135,7 +135,7 @@ def the_stream_to_storage_ignores_its_restart(patch: Patch) -> None:
 
     def resume(self: Any) -> None:
         if self.start_index is not None:
-            self.start_index = max(self.start_index, self.handed_index)
+            self.start_index = max(self.start_index, self.delivered_index)
         original(self)
 
     original = storage_stream.StorageStream.resume
@@ -151,10 +151,10 @@ def the_log_is_dropped_before_the_database_is_durable(patch: Patch) -> None:
 def an_image_claims_a_newer_index(patch: Patch) -> None:
     from quorate.consensus.loop.snapshots import SnapshotSender
 
-    taken = SnapshotSender.image_taken
+    taken = SnapshotSender.on_snapshot_ready
     patch.setattr(
         SnapshotSender,
-        "image_taken",
+        "on_snapshot_ready",
         lambda self, index, term, path: taken(self, max(index, self._replica.core.commit_index), term, path),
     )
 

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.proto import rpc_pb2
 from quorate.storage.auth import access, permissions, store
-from quorate.storage.machine import apply, judge
+from quorate.storage.machine import apply, authorizer
 from quorate.wire import messages
 
 Patch = pytest.MonkeyPatch
@@ -20,26 +20,26 @@ def only_the_called_member_checks_rights(patch: Patch) -> None:
     chunk_of = apply.Applier.chunk
 
     def applied(self: Any, chunk: messages.Chunk) -> list[Any]:
-        check = self.judge.check
+        check = self.authorizer.check
         if chunk.origin.member_id != self.headers.member_id:
-            self.judge.check = lambda _op, _identity, _body: None
+            self.authorizer.check = lambda _op, _identity, _body: None
         try:
             return chunk_of(self, chunk)
         finally:
-            self.judge.check = check
+            self.authorizer.check = check
 
     patch.setattr(apply.Applier, "chunk", applied)
 
 
 def a_caller_keeps_its_first_rights(patch: Patch) -> None:
     """etcd #14571's class: a cached identity outlives a change of permissions."""
-    known = judge.Judge._known
+    known = authorizer.Authorizer._known
 
     def _known(self: Any, identity: bytes) -> Any:
         self._epoch = self._auth.epoch
         return known(self, identity)
 
-    patch.setattr(judge.Judge, "_known", _known)
+    patch.setattr(authorizer.Authorizer, "_known", _known)
 
 
 def cached_rights_outlive_a_change(patch: Patch) -> None:
@@ -75,8 +75,8 @@ def nested_operations_are_not_checked(patch: Patch) -> None:
 
     def checked(self: Any, caller: Any, request: Any) -> None:
         flat = type(request)(compare=request.compare)
-        for branch, judged in ((request.success, flat.success), (request.failure, flat.failure)):
-            judged.extend(one for one in branch if not one.HasField("request_txn"))
+        for branch, is_checked in ((request.success, flat.success), (request.failure, flat.failure)):
+            is_checked.extend(one for one in branch if not one.HasField("request_txn"))
         check_txn(self, caller, flat)
 
     patch.setattr(access.Access, "check_txn", checked)
@@ -97,7 +97,7 @@ def only_the_start_of_a_range_is_checked(patch: Patch) -> None:
 
 
 def roles_do_not_survive_a_restart(patch: Patch) -> None:
-    """They are also missing from images."""
+    """They are also missing from snapshots."""
     load = store.AuthStore.load
 
     def loaded(self: Any, rows: Iterable[Any], now_ms: int) -> None:

@@ -34,13 +34,13 @@ def a_lost_end_of_the_log_is_ignored(patch: Patch) -> None:
 
 def a_full_disk_raises_the_cluster_alarm(patch: Patch) -> None:
     """The alarm is meant for the quota. A full disk concerns only its own member."""
-    bear = commits.Commits.bear_full_disk
+    bear = commits.Commits.on_disk_full
 
-    def bear_full_disk(self: Any, finding: Any) -> None:
+    def on_disk_full(self: Any, finding: Any) -> None:
         bear(self, finding)
         self._state.space.on_quota_reached()
 
-    patch.setattr(commits.Commits, "bear_full_disk", bear_full_disk)
+    patch.setattr(commits.Commits, "on_disk_full", on_disk_full)
 
 
 def a_leader_with_stalled_storage_keeps_leading(patch: Patch) -> None:
@@ -59,7 +59,7 @@ def an_unwritten_sector_counts_as_rot(patch: Patch) -> None:
 
 def a_database_is_continued_by_its_index_alone(patch: Patch) -> None:
     """The log may have lost the entries that the database applied, or have others in their place."""
-    patch.setattr(storage_stream, "judge", lambda *_: storage_stream.Verdict.SAME)
+    patch.setattr(storage_stream, "compare_history", lambda *_: storage_stream.Verdict.SAME)
 
 
 def an_emptied_founder_votes(patch: Patch) -> None:
@@ -73,7 +73,7 @@ def a_membership_newer_than_the_log_is_accepted(patch: Patch) -> None:
 
 
 def a_leader_ignores_what_its_database_applied(patch: Patch) -> None:
-    """It sends no image beyond its commit index, which cannot grow until the follower has that image."""
+    """It sends no snapshot beyond its commit index, which cannot grow until the follower has that snapshot."""
     patch.setattr(RaftCore, "recall_commit", lambda *_: None)
 
 
@@ -90,4 +90,4 @@ def an_idle_leader_ignores_its_hung_storage(patch: Patch) -> None:
 
 def only_the_newest_confirmation_counts(patch: Patch) -> None:
     """Far members answer each question after the next one was sent, so no lease ends."""
-    patch.setattr(proposer, "QUESTIONS_MAX", 1)
+    patch.setattr(proposer, "CONFIRMATIONS_MAX", 1)

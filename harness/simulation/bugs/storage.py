@@ -45,13 +45,13 @@ def the_applied_index_is_written_before_the_rows(patch: Patch) -> None:
 
 
 def rows_are_dropped_when_the_disk_is_full(patch: Patch) -> None:
-    take_back = database.Database._take_back
+    take_back = database.Database._roll_back
 
-    def _take_back(self: Any) -> None:
+    def _roll_back(self: Any) -> None:
         take_back(self)
         self.pending = []
 
-    patch.setattr(database.Database, "_take_back", _take_back)
+    patch.setattr(database.Database, "_roll_back", _roll_back)
 
 
 def a_failed_checkpoint_counts_as_durable(patch: Patch) -> None:

@@ -111,7 +111,7 @@ def _is_exposed(node: SimNode, witness: SimNode) -> bool:
     member = other.membership.members.get(node.member_id)
     if not handshake.has_forgotten(True, member is not None and bool(member.client_urls)):
         return False
-    node.consensus.process.now(driver.forgot, witness.member_id)
+    node.consensus.process.now(driver.on_log_forgotten, witness.member_id)
     return True
 
 

@@ -33,7 +33,7 @@ from quorate.consensus.member import Host, LocalMember
 from quorate.consensus.members.membership import Membership
 from quorate.consensus.peers.frames import PeerMessage
 from quorate.consensus.raft.messages import InstallSnapshot
-from quorate.consensus.recovery.lost_log import Help
+from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.member_list import Known, Patience
 from quorate.node import logs
@@ -75,8 +75,8 @@ class ConsensusHost:
         cluster = node.cluster
         process = self.process
         self.loop = new_loop(process)
-        help_ = Help(node.asking.ask) if cluster.may_rot else None
-        start = bootstrap.start(node.config, cluster.fetch_members, node.knobs.segment_bytes, help_, AT_ONCE)
+        hooks = Hooks(node.asking.ask) if cluster.may_rot else None
+        start = bootstrap.start(node.config, cluster.fetch_members, node.knobs.segment_bytes, hooks, AT_ONCE)
         node.member_id, node.cluster_id = start.meta.member_id, start.meta.membership.cluster_id
         cluster.network.by_id[node.member_id] = node
         cluster.ledger.watch_log(node, start.wal)
@@ -216,7 +216,7 @@ class StorageHost(TurnHost):
     def _open(self, image: Path | None) -> None:
         """Open the database as storage's main function does: ignore a damaged image, set a damaged database aside."""
         if image is not None:
-            with suppress(images.BadImage) if self.node.cluster.may_rot else nullcontext():
+            with suppress(images.BadSnapshot) if self.node.cluster.may_rot else nullcontext():
                 images.install(image, self.node.config.database_path)
         try:
             self._begin()
@@ -317,7 +317,7 @@ class StorageHost(TurnHost):
             return
         if service.is_stopping:
             assert self.state is not None
-            image = service.images.to_install
+            image = service.snapshots.to_install
             service.close()
             service.endpoint.close()
             self.state.close()
@@ -545,7 +545,7 @@ class SimNode:
         if driver is None or not self.consensus.process.is_up:
             raise OSError("connection refused")
         known = driver.membership
-        return Known(known.cluster_id, known.ordered(), driver.standing()[1])
+        return Known(known.cluster_id, known.ordered(), driver.membership_currency()[1])
 
 
 def tells_loss(why: BaseException) -> bool:

@@ -126,12 +126,12 @@ def draw(seed: int, kinds: tuple[str, ...] = (), length: int = 0) -> Plan:
         "STATE_RESERVE_BYTES": 1024,
         "LOG_BYTES_KEPT": rng.choice([512, 8192, 1 << 20]),
         "CACHE_BYTES_MAX": rng.choice([512, 8192, 1 << 20]),
-        "CHECKPOINT_SECONDS": rng.choice([0.3, 2.0, 30.0]),
+        "CHECKPOINT_S": rng.choice([0.3, 2.0, 30.0]),
         "CHECKPOINT_WAL_BYTES": rng.choice([1 << 15, 1 << 20]),
         "SLICE_RECORDS": rng.choice([3, 400]),
         "COMMIT_ROWS": rng.choice([2, 500]),
-        "TELL_ENTRIES": rng.choice([1, 64]),
-        "IMAGE_LIFETIME_S": rng.choice([1.0, 120.0]),
+        "REPORT_ENTRIES": rng.choice([1, 64]),
+        "SNAPSHOT_LIFETIME_S": rng.choice([1.0, 120.0]),
     }
     weather = {
         "loss": rng.choice([0.0, 0.0, 0.01, 0.05]),
@@ -293,8 +293,8 @@ def draw_life(seed: int) -> Plan:
     }
     constants = {
         **dense.constants,
-        "CHECKPOINT_SECONDS": 30.0,
-        "IMAGE_LIFETIME_S": 120.0,
+        "CHECKPOINT_S": 30.0,
+        "SNAPSHOT_LIFETIME_S": 120.0,
     }
     weather = {**dense.weather, "delay_max": rng.choice([1000, 20 * MS, 60 * MS])}
     gap = rng.choice([30, 60, 180]) * SECOND  # mean time between two faults

@@ -22,7 +22,7 @@ from typing import Final, Protocol
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors, system
 from quorate.wire.errors import CallFailed, EtcdError
-from quorate.wire.identity import UNJUDGED, AuthState, Caller
+from quorate.wire.identity import UNCHECKED, AuthState, Caller
 from quorate.wire.messages import Kind, Op, Part
 
 WAITING_MAX: Final = 20_000  # calls that wait for the identity behind their token
@@ -100,7 +100,7 @@ class Callers:
         if claim.token is None and not claim.common_name:
             return self._settle(claim, b"")
         if not self.state.enabled:
-            return self._settle(claim, UNJUDGED)
+            return self._settle(claim, UNCHECKED)
         if claim.token is None:
             return self._settle(claim, self._named(claim))
         token = claim.token.removeprefix(BEARER)

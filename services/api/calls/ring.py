@@ -46,7 +46,7 @@ _pack_head: Final = messages.COMMAND.pack
 _OF_MEMBERS: Final = frozenset(
     (ClusterOp.MEMBER_ADD, ClusterOp.MEMBER_REMOVE, ClusterOp.MEMBER_UPDATE, ClusterOp.MEMBER_PROMOTE)
 )
-_REPEATABLE: Final = frozenset((ClusterOp.MEMBER_LIST, ClusterOp.STATUS, ClusterOp.VERSION, ClusterOp.FIGURES))
+_REPEATABLE: Final = frozenset((ClusterOp.MEMBER_LIST, ClusterOp.STATUS, ClusterOp.VERSION, ClusterOp.TRAFFIC))
 
 
 class Ring:

@@ -39,7 +39,7 @@ class ThisNode:
         self._numbers = count(1)
         self._pending: dict[int, asyncio.Future[str]] = {}  # by request id
         for part in Part:
-            ring.on_message(part, Kind.STATS, self._on_metrics)
+            ring.on_message(part, Kind.METRICS, self._on_metrics)
 
     def has_joined(self) -> bool:
         """Whether the member has joined its cluster since the node started."""
@@ -87,7 +87,7 @@ class ThisNode:
 
     async def figures(self) -> str:
         """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises CallFailed."""
-        body = await self._call(lambda done: self._ring.call(ClusterOp.FIGURES, b"", done))
+        body = await self._call(lambda done: self._ring.call(ClusterOp.TRAFFIC, b"", done))
         return str(StringValue.FromString(body).value)
 
     async def statistics(self) -> list[str]:
@@ -107,7 +107,7 @@ class ThisNode:
                 part, worker = channel.peer
                 texts[board.program_of(part.name.lower(), worker)] = self._pending[number] = loop.create_future()
                 request = self._other_workers.request(number) if part is Part.API else _REQUEST_ID.pack(number)
-                channel.send(Kind.STATS_READ, request)
+                channel.send(Kind.METRICS_READ, request)
         ring.flush_soon()
         if texts:
             await asyncio.wait(texts.values(), timeout=STATISTICS_TIMEOUT_S)
@@ -158,7 +158,7 @@ class OtherWorkers:
         others = [other for other in range(workers) if other != number]
         self._channels = {other: ring.connect(Address(Part.API, other)) for other in others}
         if others:
-            ring.on_message(Part.API, Kind.STATS_READ, self._answer)
+            ring.on_message(Part.API, Kind.METRICS_READ, self._answer)
 
     @property
     def open(self) -> list[Channel]:
@@ -166,12 +166,12 @@ class OtherWorkers:
         return [channel for channel in self._channels.values() if channel.opened]
 
     def request(self, request_id: int) -> bytes:
-        """The body of a STATS_READ. The STATS that answers it begins with the request id."""
+        """The body of a METRICS_READ. The METRICS that answers it begins with the request id."""
         return _WORKER_REQUEST.pack(request_id, self._number)
 
     def _answer(self, body: bytes) -> None:
         _, requester = _WORKER_REQUEST.unpack_from(body)
         channel = self._channels.get(requester)
         if channel is not None and channel.opened:
-            channel.send(Kind.STATS, body[: _REQUEST_ID.size], self._text().encode())
+            channel.send(Kind.METRICS, body[: _REQUEST_ID.size], self._text().encode())
             self._ring.flush_soon()

@@ -25,11 +25,11 @@ from quorate.wire.watching import (
     JOINED,
     MARK,
     PROGRESS,
-    PROGRESS_ASK,
+    PROGRESS_REQUEST,
     STREAM,
     SYNCED,
-    Ask,
-    Told,
+    Delivery,
+    WatchOp,
     pack_open,
 )
 
@@ -37,7 +37,7 @@ PLACES_MAX = 500_000  # watchers, requests and unread answers of one worker's cl
 MESSAGE_PREFIX = Struct(">BI")  # of a gRPC message: whether it is compressed, its length
 
 _EVENTS_HEAD = DELIVER_EVENTS.size
-_EVENTS = int(Told.EVENTS)
+_EVENTS = int(Delivery.EVENTS)
 
 
 class Census(NamedTuple):
@@ -149,7 +149,7 @@ class Watches:
             del self._progress[token]
         for handle in [handle for handle, (interest, _) in self._joins.items() if interest.owner is owner]:
             del self._joins[handle]
-        self._send(STREAM.pack(Ask.FORGET, owner.stream))
+        self._send(STREAM.pack(WatchOp.FORGET, owner.stream))
 
     def open(self, interest: Interest) -> None:
         """Wait for changes from the interest's next revision on."""
@@ -165,29 +165,29 @@ class Watches:
             if self._interests.pop(interest.handle, None) is not None:
                 handles.append(interest.handle.to_bytes(HANDLE_BYTES, "little"))
         if handles:
-            self._send(bytes((Ask.CLOSE,)) + b"".join(handles))
+            self._send(bytes((WatchOp.CLOSE,)) + b"".join(handles))
 
     def join(self, interest: Interest, into: Interest) -> None:
         """Merge two synced interests of one owner that have the same range and form. `into` must stay open until the
         answer.
         """
         self._joins[interest.handle] = interest, into
-        self._send(JOIN.pack(Ask.JOIN, interest.handle, into.handle))
+        self._send(JOIN.pack(WatchOp.JOIN, interest.handle, into.handle))
 
     def hold(self, owner: Owner) -> None:
         """Stop deliveries to the owner. Changes already in transit still arrive."""
         owner.is_held = True
-        self._send(STREAM.pack(Ask.HOLD, owner.stream))
+        self._send(STREAM.pack(WatchOp.HOLD, owner.stream))
 
     def resume(self, owner: Owner) -> None:
         owner.is_held = False
-        self._send(STREAM.pack(Ask.RESUME, owner.stream))
+        self._send(STREAM.pack(WatchOp.RESUME, owner.stream))
 
     def request_progress(self, owner: Owner, by_client: bool) -> None:
         """Request a progress report for the owner's synced interests. If the watch process restarts, there is none."""
         self._token += 1
         self._progress[self._token] = owner, by_client
-        self._send(PROGRESS_ASK.pack(Ask.PROGRESS, self._token))
+        self._send(PROGRESS_REQUEST.pack(WatchOp.PROGRESS, self._token))
 
     def census(self) -> Census:
         """The sum over all owners."""
@@ -201,7 +201,7 @@ class Watches:
         self._progress.clear()
         for owner in self._owners.values():
             if owner.is_held:
-                send(STREAM.pack(Ask.HOLD, owner.stream))
+                send(STREAM.pack(WatchOp.HOLD, owner.stream))
         joins, self._joins = self._joins, {}
         for interest, into in joins.values():
             interest.owner.on_joined(interest, into, is_joined=False)
@@ -219,31 +219,31 @@ class Watches:
             self._events(body)
             return
         match kind:
-            case Told.SYNCED:
+            case Delivery.SYNCED:
                 _, handle, revision, peer = SYNCED.unpack(body)
                 self._reach(revision)
                 if (interest := self._interests.get(handle)) is not None:
                     interest.is_live = True
                     interest.next_revision = 0
                     interest.owner.on_synced(interest, revision, self._interests.get(peer))
-            case Told.BEHIND:
+            case Delivery.BEHIND:
                 _, handle, revision = BEHIND.unpack(body)
                 if (interest := self._interests.get(handle)) is not None:
                     interest.is_live = False
                     interest.next_revision = revision
                     interest.owner.on_behind(interest)
-            case Told.JOINED:
+            case Delivery.JOINED:
                 self._joined(*JOINED.unpack(body)[1:])
-            case Told.COMPACTED:
+            case Delivery.COMPACTED:
                 _, handle, compact_revision = COMPACTED.unpack(body)
                 if (interest := self._interests.pop(handle, None)) is not None:
                     interest.owner.on_compacted(interest, compact_revision)
-            case Told.PROGRESS:
+            case Delivery.PROGRESS:
                 _, token, revision = PROGRESS.unpack(body)
                 self._reach(revision)
                 if (requested := self._progress.pop(token, None)) is not None:
                     requested[0].on_progress(revision, requested[1])
-            case Told.MARK:
+            case Delivery.MARK:
                 self._reach(MARK.unpack(body)[1])
             case unknown:
                 raise AssertionError(f"the watch process tells {unknown}")

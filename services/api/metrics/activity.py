@@ -94,7 +94,7 @@ class Sampler:
 
         if self._reads_syncs:
             with suppress(CallFailed):  # the worker is overloaded; the next sample has these syncs
-                self._ring.call(ClusterOp.FIGURES, b"", on_traffic, self._ring.now() + INTERVAL_S / 2)
+                self._ring.call(ClusterOp.TRAFFIC, b"", on_traffic, self._ring.now() + INTERVAL_S / 2)
                 return
         self._keep(ends_at, sample)
 

@@ -18,7 +18,7 @@ from quorate.api.calls.protocols import Cancel, Done
 from quorate.api.calls.ring import Ring
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
-from quorate.wire.identity import ROOT, UNJUDGED, Caller
+from quorate.wire.identity import ROOT, UNCHECKED, Caller
 from quorate.wire.messages import Op
 
 # The user root exists while auth is enabled. With an outdated auth revision it has no permission for any key.
@@ -30,7 +30,7 @@ Answer = tuple[EtcdError | None, bytes]
 
 def identities(op: int, identity: bytes) -> tuple[bytes, ...]:
     """The identities of the commands that a caller's LEASE_GRANT, LEASE_KEEP_ALIVE or LEASE_REVOKE becomes."""
-    if identity[len(UNJUDGED) :] in _ALWAYS_ALIKE:
+    if identity[len(UNCHECKED) :] in _ALWAYS_ALIKE:
         return (identity,)
     return (ANY_CALLER,) if op == Op.LEASE_GRANT else (ANY_CALLER, identity)
 

@@ -100,7 +100,7 @@ class Download:
         try:
             self._listen()
             order = pack_order(self._path, members)
-            self._ring.add(self._ring.slow_reads, Op.SNAPSHOT, order, self._answered, identity=self._context.identity)
+            self._ring.add(self._ring.slow_reads, Op.BACKUP, order, self._answered, identity=self._context.identity)
         except CallFailed as failed:
             self._end(failed.error)
 

@@ -22,7 +22,7 @@ RETRY_S: Final = 1.0  # a proposal may be lost on its way to the leader
 RETRY_S_MAX: Final = 8.0  # for a member that lags behind its own proposal; etcd repeats every 7 s
 
 
-class Publisher:
+class AttributePublisher:
     """Repeats the proposals until they are in the log."""
 
     def __init__(
@@ -88,7 +88,7 @@ def new_cluster_version(current: str, known: Set[int | None]) -> str:
 
     `known` has the levels that the members know, and None if one is not connected. The members of a new cluster are all
     new, so it does not wait for them. The version falls again when a member goes back to 0.1.0, because it selects a
-    rule of the state machine (`storage.machine.judge`).
+    rule of the state machine (`storage.machine.authorizer`).
     """
     if current and None in known and 0 not in known:
         return ""
@@ -143,8 +143,8 @@ class Gate:
     def _known(self) -> dict[str, int | None]:
         replica = self._replica
         found: dict[str, int | None] = {}
-        for number in replica.core.conf_state.members():
-            member = replica.members.member(number)
-            name = member.name if member is not None and member.name not in ("", *found) else f"{number:x}"
-            found[name] = replica.known_level if number == replica.id else replica.network.level_of(number)
+        for member_id in replica.core.conf_state.members():
+            member = replica.members.member(member_id)
+            name = member.name if member is not None and member.name not in ("", *found) else f"{member_id:x}"
+            found[name] = replica.known_level if member_id == replica.id else replica.network.level_of(member_id)
         return found

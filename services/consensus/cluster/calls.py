@@ -20,7 +20,7 @@ from quorate.consensus.cluster.handover import hand_over
 from quorate.consensus.loop.reads import DirectReads, Reads
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members import membership as format_of
-from quorate.consensus.members.membership import Member, Membership, member_id
+from quorate.consensus.members.membership import Member, Membership, derive_member_id
 from quorate.consensus.members.rules import Rules, check_add, check_remove, check_urls_free, checked_urls
 from quorate.consensus.peers.frames import Call, CallReply
 from quorate.consensus.raft.messages import NOBODY, ConfChange, ConfChangeKind, EntryKind, Refusal
@@ -34,7 +34,7 @@ from quorate.wire.sockets import Channel
 log = logs.named("cluster")
 
 ACTIVE_S: Final = 5.0  # etcd's HealthInterval: a member counts as healthy after this time of connection
-INDEX_BYTES: Final = 8  # little-endian lowest log index that a requested image must reach
+INDEX_BYTES: Final = 8  # little-endian lowest log index that a requested snapshot must reach
 READY_SHARE: Final = 0.9  # share of the leader's log that a learner must have before it may vote
 WAITING_MAX: Final = 10_000
 _OPS: Final = frozenset(ClusterOp)
@@ -55,7 +55,7 @@ class Reports(NamedTuple):
     """The other parts of the member, as far as the answers to calls need them."""
 
     applied_index: Callable[[], int]
-    ailments: Callable[[], list[str]]  # for the status
+    problems: Callable[[], list[str]]  # for the status
     traffic: Callable[[], str]  # JSON for the v2 API
     send_snapshot: Callable[[int, int], None]  # to a member, not older than an index
 
@@ -105,7 +105,7 @@ class Calls:
 
     # --- coming in ---
 
-    def take(self, channel: Channel, body: bytes) -> None:
+    def on_call(self, channel: Channel, body: bytes) -> None:
         """Handle a call of an api worker."""
         number, op = CLUSTER_CALL.unpack_from(body)
 
@@ -119,7 +119,7 @@ class Calls:
 
         self.perform(ClusterOp(op), body[CLUSTER_CALL.size :], answer)
 
-    def take_peer(self, message: Call | CallReply) -> None:
+    def on_peer_call(self, message: Call | CallReply) -> None:
         """Handle a call forwarded by another member, or the answer to a call forwarded by this one."""
         replica = self._replica
         if isinstance(message, CallReply):
@@ -138,7 +138,7 @@ class Calls:
             )
             replica.schedule()
 
-        if message.op == ClusterOp.IMAGE:
+        if message.op == ClusterOp.SNAPSHOT:
             if replica.is_leader:
                 log.info("a member needs an image", member_id=f"{message.from_id:x}")
                 self._reports.send_snapshot(message.from_id, int.from_bytes(message.body[:INDEX_BYTES], "little"))
@@ -178,9 +178,9 @@ class Calls:
                 self._move_leader(rpc.MoveLeaderRequest.FromString(body).targetID, answer)
             case ClusterOp.VERSION:
                 answer(rpc.DowngradeResponse(version=self._replica.membership.cluster_version))
-            case ClusterOp.IMAGE:
+            case ClusterOp.SNAPSHOT:
                 answer(errors.MALFORMED_REQUEST)
-            case ClusterOp.FIGURES:
+            case ClusterOp.TRAFFIC:
                 answer(StringValue(value=self._reports.traffic()))
             case ClusterOp.LEVEL:
                 self._raise_level(body, answer)
@@ -223,7 +223,7 @@ class Calls:
             raftAppliedIndex=self._reports.applied_index(),
             isLearner=own is not None and own.is_learner,
             storageVersion=replica.membership.cluster_version,  # etcd migrates the storage with the cluster
-            errors=([errors.NO_LEADER.text] if core.leader_id == NOBODY else []) + self._reports.ailments(),
+            errors=([errors.NO_LEADER.text] if core.leader_id == NOBODY else []) + self._reports.problems(),
         )
 
     def _downgrade(self, request: rpc.DowngradeRequest) -> rpc.DowngradeResponse:
@@ -330,65 +330,65 @@ class Calls:
 
     def _add(self, request: rpc.MemberAddRequest, answer: Answer) -> None:
         urls = checked_urls(request.peerURLs)
-        number = member_id(urls, "", int(system.clock.time()))
+        member_id = derive_member_id(urls, "", int(system.clock.time()))
 
         def check(now: Membership) -> None:
             check_add(now, urls, request.isLearner, self._rules, self.active_members())
-            if number in now.members or number in now.removed:
+            if member_id in now.members or member_id in now.removed:
                 raise CallFailed(errors.MEMBER_EXIST)
 
         membership = self._replica.membership
         # With a second voter no entry is committed until that member runs, not even the one that adds it. So the
         # member gets its vote when it has the log, and the caller gets its answer at once, as from etcd.
         is_joining = not request.isLearner and len(membership.conf.voters) == 1
-        newcomer = Member(number, tuple(sorted(urls)), is_learner=request.isLearner, is_joining=is_joining)
+        newcomer = Member(member_id, tuple(sorted(urls)), is_learner=request.isLearner, is_joining=is_joining)
         has_vote = not request.isLearner and not is_joining
         kind = ConfChangeKind.ADD_VOTER if has_vote else ConfChangeKind.ADD_LEARNER
 
         def is_in(now: Membership) -> bool:
-            return number in now.members
+            return member_id in now.members
 
         def response() -> Message:
             return rpc.MemberAddResponse(header=self.header(), member=as_proto(newcomer), members=self._members())
 
         context = format_of.pack_newcomer(newcomer)
-        self.change_conf([ConfChange(kind, number)], context, is_in, response, answer, check)
+        self.change_conf([ConfChange(kind, member_id)], context, is_in, response, answer, check)
 
-    def _remove(self, number: int, answer: Answer) -> None:
+    def _remove(self, member_id: int, answer: Answer) -> None:
         def check(now: Membership) -> None:
-            check_remove(now, number, self._rules, self.active_members())
+            check_remove(now, member_id, self._rules, self.active_members())
 
         def is_out(now: Membership) -> bool:
-            return number not in now.members
+            return member_id not in now.members
 
         def response() -> Message:
             return rpc.MemberRemoveResponse(header=self.header(), members=self._members())
 
-        self.change_conf([ConfChange(ConfChangeKind.REMOVE, number)], b"", is_out, response, answer, check)
+        self.change_conf([ConfChange(ConfChangeKind.REMOVE, member_id)], b"", is_out, response, answer, check)
 
-    def _promote(self, number: int, answer: Answer) -> None:
+    def _promote(self, member_id: int, answer: Answer) -> None:
         def check(now: Membership) -> None:
-            member = now.members.get(number)
+            member = now.members.get(member_id)
             if member is None:
                 raise CallFailed(errors.MEMBER_NOT_FOUND)
             if not member.is_learner:
                 raise CallFailed(errors.MEMBER_NOT_LEARNER)
-            if not self._has_log(number):
+            if not self._has_log(member_id):
                 raise CallFailed(errors.LEARNER_NOT_READY)
 
         def votes(now: Membership) -> bool:
-            return number in now.members and not now.members[number].is_learner
+            return member_id in now.members and not now.members[member_id].is_learner
 
         def response() -> Message:
             return rpc.MemberPromoteResponse(header=self.header(), members=self._members())
 
-        self.change_conf([ConfChange(ConfChangeKind.ADD_VOTER, number)], b"", votes, response, answer, check)
+        self.change_conf([ConfChange(ConfChangeKind.ADD_VOTER, member_id)], b"", votes, response, answer, check)
 
-    def _has_log(self, number: int) -> bool:
+    def _has_log(self, member_id: int) -> bool:
         """True if the member has nearly the whole log, as far as the leader knows."""
         core = self._replica.core
         progress = core.progress()
-        match_index = progress[number].match_index if number in progress else 0
+        match_index = progress[member_id].match_index if member_id in progress else 0
         return match_index >= core.last_index * READY_SHARE
 
     def _give_votes(self) -> None:
@@ -405,16 +405,16 @@ class Calls:
 
     def _update(self, request: rpc.MemberUpdateRequest, answer: Answer) -> None:
         replica = self._replica
-        number, urls = request.ID, tuple(request.peerURLs)
-        if number not in replica.membership.members:
+        member_id, urls = request.ID, tuple(request.peerURLs)
+        if member_id not in replica.membership.members:
             raise CallFailed(errors.MEMBER_NOT_FOUND)
-        check_urls_free(replica.membership, urls, number)
-        if replica.core.propose(format_of.pack_peer_urls(number, urls), kind=EntryKind.ATTR) is not None:
+        check_urls_free(replica.membership, urls, member_id)
+        if replica.core.propose(format_of.pack_peer_urls(member_id, urls), kind=EntryKind.ATTR) is not None:
             raise CallFailed(errors.TOO_MANY_REQUESTS)
         replica.schedule()
 
         def is_updated() -> bool:
-            member = replica.membership.members.get(number)
+            member = replica.membership.members.get(member_id)
             done = member is None or member.peer_urls == urls
             if done:
                 answer(rpc.MemberUpdateResponse(header=self.header(), members=self._members()))
@@ -473,10 +473,10 @@ class Calls:
         replica = self._replica
         limit = system.clock.monotonic() - ACTIVE_S
         active = {replica.id}
-        for number in replica.membership.members:
-            since = replica.network.active_since(number)
+        for member_id in replica.membership.members:
+            since = replica.network.active_since(member_id)
             if since is not None and since <= limit:
-                active.add(number)
+                active.add(member_id)
         return active
 
     # --- waiting ---

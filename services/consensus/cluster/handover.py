@@ -38,7 +38,7 @@ PAUSE_S_MAX: Final = 60.0  # between two attempts, if the other members are no b
 class Complaint(Enum):
     """A reason to hand over, in the words of the log and the status."""
 
-    NO_ROOM = "the log's disk is full or fails"
+    NO_SPACE = "the log's disk is full or fails"
     STILL = "storage stands still"
     ENDLESS = "storage does not finish a request"
     LAGS = "storage lags"
@@ -48,14 +48,14 @@ class Complaint(Enum):
     @property
     def is_total(self) -> bool:
         """Whether a leader with this problem does none of its work, so that no other member can do worse."""
-        return self in (Complaint.NO_ROOM, Complaint.STILL)
+        return self in (Complaint.NO_SPACE, Complaint.STILL)
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
     """The measurements of one tick."""
 
-    has_room: bool  # the log accepts further entries
+    has_space: bool  # the log accepts further entries
     commit_index: int
     wanted_index: int  # the newest committed entry for which a client waits
     applied_index: int  # as storage reported last
@@ -95,14 +95,14 @@ class Fitness:
 
     def tick(self, facts: Facts) -> None:
         """Update all problems."""
-        self._judge_storage(self._last or facts, facts)
+        self._check_storage(self._last or facts, facts)
         self._last = facts
-        self._judge_window(facts)
+        self._check_window(facts)
         self.complaint = self._found(facts)
         has_symptoms = self._behind_ticks or self._slow_windows or self._stalled_ticks > self._silence_ticks
         self.is_well = self.complaint is None and facts.needs_storage and not has_symptoms
 
-    def _judge_storage(self, last: Facts, facts: Facts) -> None:
+    def _check_storage(self, last: Facts, facts: Facts) -> None:
         waits = facts.wanted_index > facts.applied_index
         has_reported = facts.reports != last.reports
         is_busy = False
@@ -118,7 +118,7 @@ class Fitness:
         lags = facts.is_overloaded or facts.commit_index - facts.applied_index > LAG_ENTRIES
         self._behind_ticks = self._behind_ticks + 1 if lags and not is_busy else 0
 
-    def _judge_window(self, facts: Facts) -> None:
+    def _check_window(self, facts: Facts) -> None:
         """Judge disk and processor by their averages over an election timeout. Several bad windows in a row are
         required, because on a busy machine the other members are no better for a moment.
         """
@@ -137,8 +137,8 @@ class Fitness:
 
     def _found(self, facts: Facts) -> Complaint | None:
         patience = self._patience_ticks
-        if not facts.has_room:
-            return Complaint.NO_ROOM
+        if not facts.has_space:
+            return Complaint.NO_SPACE
         if self._still_ticks >= patience or self._silent_ticks >= patience + self._silence_ticks:
             return Complaint.STILL
         if self._stalled_ticks * self._tick_s >= BUSY_S_MAX + self._election_s:
@@ -156,10 +156,10 @@ def successor(replica: Replica, tried: frozenset[int] = frozenset(), among: Sequ
     """
     progress = replica.core.progress()
     candidates = []
-    for number in replica.core.conf_state.voters if among is None else among:
-        since = replica.network.active_since(number) if number != replica.id else None
-        if since is not None and number in progress:
-            candidates.append((number in tried, -progress[number].match_index, since, number))
+    for member_id in replica.core.conf_state.voters if among is None else among:
+        since = replica.network.active_since(member_id) if member_id != replica.id else None
+        if since is not None and member_id in progress:
+            candidates.append((member_id in tried, -progress[member_id].match_index, since, member_id))
     return min(candidates)[-1] if candidates else NOBODY
 
 
@@ -186,7 +186,7 @@ class Resignation:
         self._first_pause_s = self._pause_s = 2 * replica.times.election_s
         self._again_at = 0.0
         self._tried: set[int] = set()
-        self._asking_since: float | None = None
+        self._querying_since: float | None = None
         self._conditions: dict[int, tuple[float, Condition]] = {}  # the last answers since then, with their times
 
     def receive(self, message: ConditionMessage, now: float) -> None:
@@ -195,7 +195,7 @@ class Resignation:
         if isinstance(message, ConditionQuery):
             condition = (self._stream.applied_index, self._fitness.is_well)
             replica.network.send(Condition(replica.id, message.from_id, replica.core.term, *condition))
-        elif self._asking_since is not None and message.term == replica.core.term:
+        elif self._querying_since is not None and message.term == replica.core.term:
             self._conditions[message.from_id] = now, message
 
     def tick(self, facts: Facts) -> None:
@@ -207,19 +207,21 @@ class Resignation:
             self._pause_s = self._first_pause_s
             self._tried.clear()
         if complaint is None or not replica.is_leader:
-            self._asking_since = None
+            self._querying_since = None
             self._conditions.clear()
             return
-        others = [number for number in replica.core.conf_state.voters if number != replica.id]
-        for number in others:
-            replica.network.send(ConditionQuery(replica.id, number, replica.core.term))
-        if self._asking_since is None:
-            self._asking_since = now
+        others = [member_id for member_id in replica.core.conf_state.voters if member_id != replica.id]
+        for member_id in others:
+            replica.network.send(ConditionQuery(replica.id, member_id, replica.core.term))
+        if self._querying_since is None:
+            self._querying_since = now
         if now < self._again_at:
             return
-        better = [number for number in others if self._is_better_off(number, now)]
-        if not better and complaint.is_total and now - self._asking_since >= replica.times.election_s:
-            better = [number for number in others if number not in self._conditions]  # older versions do not answer
+        better = [member_id for member_id in others if self._is_better_off(member_id, now)]
+        if not better and complaint.is_total and now - self._querying_since >= replica.times.election_s:
+            better = [
+                member_id for member_id in others if member_id not in self._conditions
+            ]  # older versions do not answer
         chosen = successor(replica, frozenset(self._tried), better)
         if hand_over(replica, chosen):
             reason = complaint.value
@@ -228,11 +230,11 @@ class Resignation:
             self._again_at = now + self._pause_s
             self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
 
-    def _is_better_off(self, number: int, now: float) -> bool:
+    def _is_better_off(self, member_id: int, now: float) -> bool:
         """Whether the voter has recently reported that it is well, and is not behind a storage with a problem here."""
-        if number not in self._conditions:
+        if member_id not in self._conditions:
             return False
-        at, condition = self._conditions[number]
+        at, condition = self._conditions[member_id]
         is_of_storage = self._fitness.complaint in (Complaint.ENDLESS, Complaint.LAGS)
         is_behind = is_of_storage and condition.applied_index < self._stream.applied_index
         return condition.is_well and not is_behind and now - at <= self._replica.times.election_s

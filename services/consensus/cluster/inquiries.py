@@ -56,16 +56,16 @@ class Inquiries:
         replica: Replica,
         storage: Channel,
         perform: Perform,
-        standing: Callable[[], tuple[bool, int]],
+        currency: Callable[[], tuple[bool, int]],
     ) -> None:
-        """`perform` executes a cluster call in the loop. `standing` is the driver's."""
+        """`perform` executes a cluster call in the loop. `currency` is the driver's."""
         self._loop = loop
         self._replica = replica
         self._storage = storage
         self._perform = perform
-        self._standing = standing
+        self._currency = currency
         self._number = 0
-        self._asked: dict[int, Future[Outcome]] = {}  # requests to storage, by chunk number
+        self._pending: dict[int, Future[Outcome]] = {}  # requests to storage, by chunk number
 
     def answer(self, request: Request, body: bytes) -> bytes:
         """Answer a request that opens no stream. Blocks, so it must not run in the loop's thread."""
@@ -75,7 +75,7 @@ class Inquiries:
             return self._report()
         if request.path.startswith(PROMOTE):
             return self._promote(request)
-        has_leader, index = self._standing()  # first, so that the list is at least as new as its index
+        has_leader, index = self._currency()  # first, so that the list is at least as new as its index
         return answer(request, self._replica.membership, has_leader, index)
 
     def _hash_kv(self, request: Request, body: bytes) -> bytes:
@@ -88,7 +88,7 @@ class Inquiries:
             revision = int(json.loads(body).get("revision", 0))
         except (ValueError, TypeError, AttributeError):
             return self._refused(HTTPStatus.BAD_REQUEST, "error unmarshalling request")
-        outcome = self._ask(Op.HASH_KV, rpc.HashKVRequest(revision=revision).SerializeToString(), NODE)
+        outcome = self._read(Op.HASH_KV, rpc.HashKVRequest(revision=revision).SerializeToString(), NODE)
         if isinstance(outcome, EtcdError):
             return self._refused(HTTPStatus.BAD_REQUEST, outcome.text.removeprefix(ETCD))
         hashed = rpc.HashKVResponse.FromString(outcome)
@@ -107,7 +107,7 @@ class Inquiries:
         return self._packed({"header": _without_zeros(place), **_without_zeros(found)})
 
     def _report(self) -> bytes:
-        outcome = self._ask(Op.STATUS, b"", NODE)
+        outcome = self._read(Op.STATUS, b"", NODE)
         if isinstance(outcome, EtcdError):
             return self._refused(HTTPStatus.SERVICE_UNAVAILABLE, outcome.text)
         status = rpc.StatusResponse.FromString(outcome)
@@ -135,15 +135,15 @@ class Inquiries:
 
     def _refusal_of(self, token: str) -> EtcdError | None:
         """The error for a caller that may not change the members; None if it may."""
-        identity = self._ask(Op.TOKEN, token.removeprefix("Bearer ").encode(errors="replace"), b"") if token else b""
+        identity = self._read(Op.TOKEN, token.removeprefix("Bearer ").encode(errors="replace"), b"") if token else b""
         if isinstance(identity, EtcdError):
             return identity
-        verdict = self._ask(Op.PERMISSION, bytes((Need.ADMIN,)), identity)
+        verdict = self._read(Op.PERMISSION, bytes((Need.ADMIN,)), identity)
         return verdict if isinstance(verdict, EtcdError) else None
 
-    def _ask(self, op: Op, body: bytes, identity: bytes) -> bytes | EtcdError:
+    def _read(self, op: Op, body: bytes, identity: bytes) -> bytes | EtcdError:
         """The answer of this member's storage."""
-        outcome = self._wait(partial(self._ask_storage, pack_command(op, body, identity)))
+        outcome = self._wait(partial(self._send_to_storage, pack_command(op, body, identity)))
         assert not isinstance(outcome, Message)
         return outcome
 
@@ -165,18 +165,18 @@ class Inquiries:
         except TimeoutError:
             return errors.TIMEOUT
 
-    def _ask_storage(self, command: bytes, done: Callable[[Outcome], None]) -> None:
+    def _send_to_storage(self, command: bytes, done: Callable[[Outcome], None]) -> None:
         self._number += 1
         future: Future[Outcome] = Future()
         future.add_done_callback(lambda finished: done(finished.result()))
-        self._asked[self._number] = future
+        self._pending[self._number] = future
         origin = Origin(self._replica.id, self._replica.incarnation, CONSENSUS_WORKER)
         self._storage.send(Kind.LOCAL, pack_chunk(origin, self._number, [command]))
 
-    def take_results(self, body: bytes) -> None:
+    def on_results(self, body: bytes) -> None:
         """Handle a result of storage."""
         number, incarnation, _first, ((error_id, answered),) = unpack_results(body)
-        future = self._asked.pop(number, None) if incarnation == self._replica.incarnation else None
+        future = self._pending.pop(number, None) if incarnation == self._replica.incarnation else None
         if future is not None:
             future.set_result(errors.by_id(error_id) if error_id else answered)
 

@@ -46,7 +46,7 @@ def check_end(directory: Path, membership_index: int, last_index: int) -> None:
         raise ForgetfulLog(directory, loss)
 
 
-def forgive(directory: Path) -> None:
+def remove_mark(directory: Path) -> None:
     """Remove the mark, because the operator accepts the loss."""
     mark = directory / MARK
     if mark.exists():

@@ -13,11 +13,11 @@ from quorate.node.problem_log import ProblemLog
 log = logs.named("raft")
 
 
-class Room:
+class LogSpace:
     """The free space. Read from the log once a tick; accepted entries are subtracted in between."""
 
     def __init__(self, wal: Wal) -> None:
-        self.has_room = True  # False: refuse writes of clients; another member should lead
+        self.has_space = True  # False: refuse writes of clients; another member should lead
         self._wal = wal
         self._left_bytes: int | None = None  # None while the disk has room for further segments
         self._was_short = False  # entries were rejected since the disk had room last
@@ -26,12 +26,12 @@ class Room:
     def refresh(self, now: float) -> None:
         """Read the free space from the log."""
         wal = self._wal
-        has_room = wal.has_room()
-        reason = wal.lacks_room_because
-        self._left_bytes = None if reason is None else wal.room_bytes
+        has_space = wal.has_space()
+        reason = wal.no_space_error
+        self._left_bytes = None if reason is None else wal.free_bytes
         self._was_short = self._was_short and reason is not None
-        self.has_room = has_room and not self._was_short
-        if not self.has_room:
+        self.has_space = has_space and not self._was_short
+        if not self.has_space:
             self._full_disk.report(
                 now,
                 "no room for a further log segment; writes are refused",
@@ -46,15 +46,15 @@ class Room:
         """True if the disk has no room for another segment."""
         return self._left_bytes is not None
 
-    def takes(self, size: int) -> bool:
+    def reserve(self, size: int) -> bool:
         """True if entries of `size` bytes fit. Their size is subtracted at once.
 
-        Otherwise `has_room` is false from the next `refresh` on. A leader then hands over, and large requests need not
+        Otherwise `has_space` is false from the next `refresh` on. A leader then hands over, and large requests need not
         wait for it.
         """
         if self._left_bytes is None:
             return True
-        if not self.has_room or size > self._left_bytes:
+        if not self.has_space or size > self._left_bytes:
             self._was_short = True
             return False
         self._left_bytes -= size
@@ -62,10 +62,10 @@ class Room:
 
     def written(self) -> None:
         """The accepted entries were written: read the free space again. Small segments fill up faster than a tick."""
-        if self._left_bytes is not None or self._wal.lacks_room_because is not None:
-            self._left_bytes = self._wal.room_bytes
+        if self._left_bytes is not None or self._wal.no_space_error is not None:
+            self._left_bytes = self._wal.free_bytes
 
     @property
-    def takes_leader(self) -> bool:
+    def fits_leader_entry(self) -> bool:
         """True if a leader's first entry fits."""
         return self._left_bytes is None or self._left_bytes >= ENTRY_BYTES

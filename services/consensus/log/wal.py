@@ -243,11 +243,11 @@ class Wal:
         return self._positions.bytes_between(index, last_index)
 
     @property
-    def lacks_room_because(self) -> OSError | None:
+    def no_space_error(self) -> OSError | None:
         """The error of the last attempt to get another segment; None if it succeeded."""
         return self._store.failure
 
-    def has_room(self) -> bool:
+    def has_space(self) -> bool:
         """False if entries should be refused because the disk is full. Starts to prepare a segment if needed."""
         if self._store.spare_ready:
             return True
@@ -256,7 +256,7 @@ class Wal:
         return self._store.failure is None or left > self._store.segment_bytes // 4
 
     @property
-    def room_bytes(self) -> int:
+    def free_bytes(self) -> int:
         """The maximum size of a batch without another segment; compare with `batch_bytes`."""
         reserved = STATE_RESERVE_BYTES + STATE_BYTES
         left = self._store.segment_bytes - self._offset - reserved
@@ -350,7 +350,7 @@ class Wal:
                 system.disk.close(descriptor)
                 raise
             self._segments[header.seq] = Segment(path, header, descriptor)
-            self._take(header, scan)
+            self._adopt(header, scan)
             kept.update(place.index for place in scan.places if place.kind in keep_kinds)
             previous = scan
         assert previous is not None, "there is no log"
@@ -421,7 +421,7 @@ class Wal:
         self._voided.clear()
         sync_directory(self.directory)
 
-    def _take(self, header: SegmentHeader, scan: Scan) -> None:
+    def _adopt(self, header: SegmentHeader, scan: Scan) -> None:
         self._seq = header.seq
         for place in scan.places:
             self._positions.add(place.index, place.term, place.chain, Position(header.seq, place.offset, place.size))

@@ -9,7 +9,7 @@ from quorate.consensus.loop.replica import Network
 from quorate.consensus.raft.messages import Append, Commit, Heartbeat, Message, ReadResp
 from quorate.consensus.raft.progress import Progress
 
-HOLD_SECONDS: Final = 0.002
+HOLD_S: Final = 0.002
 
 M = TypeVar("M", bound=Message)
 
@@ -24,7 +24,7 @@ Later = Callable[[float, Callable[[], None]], Timer]  # the loop's `call_later`
 
 
 class Held(Generic[M]):
-    """The newest message for each member. Messages that are not dropped within HOLD_SECONDS are sent and flushed."""
+    """The newest message for each member. Messages that are not dropped within HOLD_S are sent and flushed."""
 
     def __init__(self, later: Later, send: Callable[[M], None], flush: Callable[[], None]) -> None:
         self.messages: dict[int, M] = {}  # by receiver; read only
@@ -37,7 +37,7 @@ class Held(Generic[M]):
         """Hold a message in place of the previous one for its receiver. This does not restart the time."""
         self.messages[message.to_id] = message
         if self._timer is None:
-            self._timer = self._later(HOLD_SECONDS, self._release)
+            self._timer = self._later(HOLD_S, self._release)
 
     def drop(self, member_id: int) -> M | None:
         """Remove and return the message for a member."""
@@ -66,8 +66,8 @@ class CommitNews:
 
     def __init__(self, network: Network, later: Later) -> None:
         self._send = network.send
-        self._held: Held[Commit] = Held(later, self._tell, network.flush)
-        self._told: dict[int, int] = {}  # by member: the last commit index sent
+        self._held: Held[Commit] = Held(later, self._send_commit, network.flush)
+        self._sent_commits: dict[int, int] = {}  # by member: the last commit index sent
         self._awaited: dict[int, int] = {}  # by member: the highest index for which it waits
 
     def expect(self, member_id: int, index: int) -> None:
@@ -78,23 +78,23 @@ class CommitNews:
         """Send a message, or hold it if it is a Commit that nobody waits for."""
         to_id = message.to_id
         if type(message) is Commit:
-            if self._awaited.get(to_id, 0) <= self._told.get(to_id, 0):
+            if self._awaited.get(to_id, 0) <= self._sent_commits.get(to_id, 0):
                 self._held.add(message)
             else:
                 self._held.drop(to_id)
-                self._tell(message)
+                self._send_commit(message)
         elif type(message) is Append:
             held = self._held.messages.get(to_id)
             if held is not None and message.commit >= held.commit:
                 self._held.drop(to_id)
-            self._tell(message)
+            self._send_commit(message)
         else:
             if type(message) is ReadResp and (held := self._held.drop(to_id)) is not None:
-                self._tell(held)
+                self._send_commit(held)
             self._send(message)
 
-    def _tell(self, message: Append | Commit) -> None:
-        self._told[message.to_id] = message.commit
+    def _send_commit(self, message: Append | Commit) -> None:
+        self._sent_commits[message.to_id] = message.commit
         self._send(message)
 
 
@@ -103,7 +103,7 @@ class ReadQuorum:
 
     Raft sends the round's heartbeat to every voter, but needs only the answers of a majority. The heartbeats for the
     other voters are held, and dropped when the round is confirmed. If a chosen follower is slow or down, they are sent
-    after HOLD_SECONDS. The core still counts the answers, so a wrong choice can only cost time.
+    after HOLD_S. The core still counts the answers, so a wrong choice can only cost time.
     """
 
     def __init__(self, network: Network, later: Later) -> None:

@@ -16,7 +16,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from quorate.consensus.log import loss_mark
-from quorate.consensus.log.space import Room
+from quorate.consensus.log.space import LogSpace
 from quorate.consensus.log.wal import ENTRY_BYTES
 from quorate.consensus.loop.delays import CommitNews, ReadQuorum
 from quorate.consensus.loop.intake import Intake
@@ -34,12 +34,12 @@ from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat,
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire import errors, levels, system
-from quorate.wire.messages import APPLIED, IMAGE, Kind, Part
+from quorate.wire.messages import APPLIED, SNAPSHOT_POSITION, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint
 
 FRAMES_MAX: Final = 64  # received in one turn
 FLUSH_RETRY_S: Final = 0.001
-QUESTION_S: Final = 1.0
+READ_INDEX_RETRY_S: Final = 1.0
 STORAGE_S_MAX: Final = 10.0  # a starting member waits for storage before it votes or acknowledges, at most so long
 _BATCH: Final = int(EntryKind.BATCH)
 
@@ -100,7 +100,7 @@ class Driver:
         self.proposals = Proposals(times.request_s, replica.first_number, self._propose)
         self.reads = Reads(times.request_s)
         self.direct_reads = DirectReads(core, self.member_id, endpoint.incarnation, storage)
-        self.room = Room(wal)
+        self.space = LogSpace(wal)
         self.roles = RoleReports(replica, endpoint, self._leader_changed)
         self.stream = StorageStream(storage, core, members, lambda: self._retention.meta, self._skip_to, disk)
         self.snapshots = SnapshotSender(loop, replica, self.stream, self.membership_at, disk.snapshots_path)
@@ -110,8 +110,8 @@ class Driver:
         )
         self._news = CommitNews(network, loop.call_later)
         self._read_quorum = ReadQuorum(network, loop.call_later)
-        self.intake = Intake(replica, wal, self.room, self.stream, self._news, observer.on_peer_message)
-        self.distrust = self.intake.distrust
+        self.intake = Intake(replica, wal, self.space, self.stream, self._news, observer.on_peer_message)
+        self.divergence = self.intake.divergence
 
         self._loop = loop
         self._endpoint = endpoint
@@ -123,7 +123,7 @@ class Driver:
         self._flush_due = False
         self._next_tick = loop.time() + times.tick_s
         self._sure_at = system.clock.monotonic() + STORAGE_S_MAX
-        self._next_question = 0.0  # when to ask the quorum again about a database that is ahead of the log
+        self._next_read_index_at = 0.0  # when to ask the quorum again about a database that is ahead of the log
 
     # --- life ---
 
@@ -139,7 +139,7 @@ class Driver:
         for number in range(api_workers):
             endpoint.connect(Address(Part.API, number))
         self._check_level()
-        self._meet_newcomers([entry for entry in self.wal.recovered if entry.index > self.seen_index])
+        self._connect_newcomers([entry for entry in self.wal.recovered if entry.index > self.seen_index])
         self.core.stand_back(self.intake.is_unsure)
         self._loop.add_reader(endpoint.fileno(), self.turn)
         self._loop.call_at(self._next_tick, self._tick)
@@ -169,7 +169,7 @@ class Driver:
         """True if this member founds the cluster and has no log entry yet."""
         return not self.core.last_index and self.core.conf_state.is_voter(self.member_id)
 
-    def forgot(self, witness: int) -> None:
+    def on_log_forgotten(self, witness: int) -> None:
         """End this process and mark the log as incomplete, because member `witness` knows that this member was started
         before.
         """
@@ -202,12 +202,12 @@ class Driver:
     def _receive(self, now: float) -> None:
         """Receive the input of one turn."""
         stream = self.stream
-        meetings = stream.meetings
+        connections = stream.connections
         batches = self._endpoint.receive(FRAMES_MAX)
-        is_late = stream.meetings != meetings  # storage restarted meanwhile: its messages are old
+        is_late = stream.connections != connections  # storage restarted meanwhile: its messages are old
         for channel, arrived in batches:
             for kind, body in arrived:
-                if self.distrust.finding and kind in (Kind.PROPOSE, Kind.READ):
+                if self.divergence.finding and kind in (Kind.PROPOSE, Kind.READ):
                     self.proposals.refuse(channel, body, errors.CORRUPT)
                 elif kind == Kind.PROPOSE:
                     add = self.proposals.add_of_storage if channel is stream.channel else self.proposals.add
@@ -218,24 +218,24 @@ class Driver:
                     if not is_late:
                         stream.note_applied(*APPLIED.unpack(body))
                 else:
-                    self._take_rare(channel, kind, body)
+                    self._on_rare_message(channel, kind, body)
         if self._peer_inbox:
             inbox, self._peer_inbox = self._peer_inbox, []
-            take = self.intake.take
+            process = self.intake.process
             for message in inbox:
-                take(message)
+                process(message)
 
     def _work(self, now: float) -> None:
         core = self.core
-        if self.room.has_room and not self.is_overloaded:
+        if self.space.has_space and not self.is_overloaded:
             self.proposals.propose_open(core.term, now, self._is_sole_voter())
         else:
-            self.proposals.refuse_open(errors.TOO_MANY_REQUESTS if self.room.has_room else errors.NO_SPACE)
-        self.reads.ask(core.read_index)
+            self.proposals.refuse_open(errors.TOO_MANY_REQUESTS if self.space.has_space else errors.NO_SPACE)
+        self.reads.request(core.read_index)
         while (ready := core.ready()) is not None:
             self._fulfil(ready)
         stream = self.stream
-        self.reads.release(stream.handed_index, stream.channel, stream.is_open)
+        self.reads.release(stream.delivered_index, stream.channel, stream.is_open)
         if stream.start_index is not None:
             stream.resume()
         self.roles.report()
@@ -259,19 +259,19 @@ class Driver:
         self.turn()
 
     def _propose(self, payload: bytes, ref: int) -> Refusal | None:
-        if self.core.role is RaftRole.LEADER and not self.room.takes(len(payload) + ENTRY_BYTES):
+        if self.core.role is RaftRole.LEADER and not self.space.reserve(len(payload) + ENTRY_BYTES):
             return Refusal.TRANSFERRING  # the leadership is about to be transferred
         return self.core.propose(payload, ref=ref)
 
-    def _take_rare(self, channel: Channel, kind: int, body: bytes) -> None:
+    def _on_rare_message(self, channel: Channel, kind: int, body: bytes) -> None:
         match kind:
             case Kind.WANTED:
                 self.proposals.renew(body, system.clock.monotonic())
             case Kind.DIRECT:
                 self.direct_reads.acknowledge(body)
-            case Kind.IMAGE_TAKEN:
-                index, term = IMAGE.unpack_from(body)
-                self.snapshots.image_taken(index, term, body[IMAGE.size :].decode())
+            case Kind.SNAPSHOT_READY:
+                index, term = SNAPSHOT_POSITION.unpack_from(body)
+                self.snapshots.on_snapshot_ready(index, term, body[SNAPSHOT_POSITION.size :].decode())
             case _:
                 self._observer.on_local_message(channel, kind, body)
 
@@ -291,10 +291,10 @@ class Driver:
             if ready.snapshot is not None:
                 self._replace_log(ready)
             self.wal.append(ready.entries, self._hard_state)
-            self.room.written()
+            self.space.written()
             self.core.on_persisted(ready.number)
             if ready.conf_state is not None:
-                self._meet_newcomers(ready.entries)
+                self._connect_newcomers(ready.entries)
         if committed := ready.committed:
             if committed[-1].kind == _BATCH:
                 self.wanted_index = committed[-1].index
@@ -303,7 +303,7 @@ class Driver:
                     if entry.kind > EntryKind.NOOP and entry.index > self.seen_index:
                         self._apply(entry)
                 self.seen_index = committed[-1].index
-            self.stream.hand(committed)
+            self.stream.deliver(committed)
             self.proposals.settle(committed)
             self._propose_held()
         if ready.read_states:
@@ -311,14 +311,14 @@ class Driver:
         for ctx, index in ready.read_states:
             self.reads.confirm(ctx, index)
         for ctx, _why in ready.refused_reads:
-            self.reads.ask_again(ctx)
+            self.reads.retry(ctx)
         for ref, why in ready.refused_proposals:
             self.proposals.refused(ref, why)
-        for number in ready.snapshot_peers:
-            self.snapshots.send(number)
+        for member_id in ready.snapshot_peers:
+            self.snapshots.send(member_id)
         if ready.soft_state is not None and ready.soft_state.leader_id != NOBODY:
             self._propose_held()
-            self.reads.ask(self.core.read_index)
+            self.reads.request(self.core.read_index)
 
     # --- neighbours ---
 
@@ -326,9 +326,9 @@ class Driver:
         """A neighbour connected, for the first time or again."""
         self.roles.send_to(channel)
         if channel is self.stream.channel:
-            self.stream.met(hello)
+            self.stream.on_connected(hello)
             self.intake.trust_log()
-            if self.distrust.finding:
+            if self.divergence.finding:
                 self.stream.isolate()
         self.schedule()
 
@@ -349,7 +349,7 @@ class Driver:
             return
         self._arriving = membership
         snapshot = message.snapshot
-        if self.stream.lacks_image and not self.core.is_restoring and snapshot.index >= self.core.first_index - 1:
+        if self.stream.lacks_snapshot and not self.core.is_restoring and snapshot.index >= self.core.first_index - 1:
             path = self.stream.snapshot_path(snapshot.index)
             if path is not None and snapshot.index <= self.core.commit_index:
                 self.stream.install(snapshot.index, snapshot.term, path)
@@ -386,7 +386,7 @@ class Driver:
             return None  # a storage that ran on during a restart of this process can be there already
         return self.members.at(index)
 
-    def standing(self) -> tuple[bool, int]:
+    def membership_currency(self) -> tuple[bool, int]:
         """Whether a leader is known, and the log index up to which `membership` is current; 0 if it may be outdated."""
         has_leader = self.roles.has_leader
         return has_leader, self.seen_index if has_leader and not self.core.awaits_commit else 0
@@ -405,7 +405,7 @@ class Driver:
         if leader_id != NOBODY:
             self._loop.call_soon(self._observer.on_new_leader)
 
-    def _meet_newcomers(self, entries: Sequence[Entry]) -> None:
+    def _connect_newcomers(self, entries: Sequence[Entry]) -> None:
         self.members.expect(entries)
         self._reach_members()
 
@@ -433,17 +433,17 @@ class Driver:
         except Exception as error:  # as in `turn`
             self._fail(error)
 
-    def _judge_candidacy(self, now: float) -> None:
+    def _check_candidacy(self, now: float) -> None:
         """Do not campaign before storage has confirmed the log, or without disk space for a leader's first entry."""
         if now >= self._sure_at:
             self.intake.trust_log()
-        self.core.stand_back(self.intake.is_unsure or not self.room.takes_leader)
+        self.core.stand_back(self.intake.is_unsure or not self.space.fits_leader_entry)
 
     def _pass_time(self, now: float) -> None:
         self._read_quorum.tick()
         self.core.tick()
-        self.room.refresh(now)
-        self._judge_candidacy(now)
+        self.space.refresh(now)
+        self._check_candidacy(now)
         self.wal.settle(self._hard_state)
         self.proposals.expire(now)
         self.reads.expire(now)
@@ -457,8 +457,8 @@ class Driver:
             if durable >= self.membership.level.index:  # until then only the log stops version 0.1.0
                 self._retention.drop_segments(now, durable, self.membership, self.seen_index)
         self.direct_reads.tick(stream.is_open)
-        if stream.awaits_cluster_index and now >= self._next_question:
-            self._next_question = now + QUESTION_S
+        if stream.awaits_cluster_index and now >= self._next_read_index_at:
+            self._next_read_index_at = now + READ_INDEX_RETRY_S
             self.reads.when_known(stream.learn)
         self.snapshots.tick(now)
         self._observer.on_tick(now)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.consensus.log import loss_mark
-from quorate.consensus.log.space import Room
+from quorate.consensus.log.space import LogSpace
 from quorate.consensus.log.wal import ENTRY_BYTES, Wal, batch_bytes
 from quorate.consensus.loop.delays import CommitNews
 from quorate.consensus.loop.replica import Replica
@@ -51,7 +51,7 @@ log = logs.named("raft")
 # Tuples, because `isinstance` checks them much faster than unions.
 _PROMISED: Final = (Vote, PreVote, Append)  # messages answered with a vote or an acknowledgement
 _BESIDE_RAFT: Final = (Call, CallReply, ConditionQuery, Condition)
-_OF_IMAGES: Final = (SnapshotMeta, SnapshotChunk, SnapshotAck, SnapshotEnd)
+_OF_SNAPSHOTS: Final = (SnapshotMeta, SnapshotChunk, SnapshotAck, SnapshotEnd)
 
 
 class Intake:
@@ -61,7 +61,7 @@ class Intake:
         self,
         replica: Replica,
         wal: Wal,
-        room: Room,
+        space: LogSpace,
         stream: StorageStream,
         news: CommitNews,
         on_message: Callable[[Call | CallReply | ConditionMessage], None],
@@ -69,14 +69,14 @@ class Intake:
         """`on_message` handles the messages that are not Raft's."""
         # The log may lack entries that storage has applied: do not vote or acknowledge yet.
         self.is_unsure = wal.last_index > 0 and replica.core.conf_state.members() != {replica.id}
-        self.distrust = Distrust(replica.id, replica.incarnation)
+        self.divergence = Divergence(replica.id, replica.incarnation)
         self.received_appends = 0
         self.impossible_messages = 0
         self._core = replica.core
         self._wal = wal
         self._members = replica.members
         self._network = replica.network
-        self._room = room
+        self._space = space
         self._stream = stream
         self._on_message = on_message
         self._news = news
@@ -85,24 +85,24 @@ class Intake:
         """Vote and acknowledge from now on."""
         self.is_unsure = False
 
-    def take(self, message: PeerMessage) -> None:
+    def process(self, message: PeerMessage) -> None:
         """Process a message. Raises what `step` raises."""
         if self.is_unsure and isinstance(message, _PROMISED):
             return
         if isinstance(message, Append):
             self.received_appends += 1
-            if message.entries and self._room.is_tight and not self._room.takes(batch_bytes(message.entries)):
+            if message.entries and self._space.is_tight and not self._space.reserve(batch_bytes(message.entries)):
                 return  # the leader repeats the entries; until then this member lags
         elif isinstance(message, Forward):
             core = self._core
-            if core.role is Role.LEADER and not self._room.takes(len(message.payload) + ENTRY_BYTES):
+            if core.role is Role.LEADER and not self._space.reserve(len(message.payload) + ENTRY_BYTES):
                 refusal = Refusal.TRANSFERRING  # the other member keeps the entry until there is a new leader
                 self._network.send(ForwardRefused(core.id, message.from_id, 0, message.ref, refusal))
                 return
         elif isinstance(message, _BESIDE_RAFT):
             self._on_message(message)
             return
-        assert not isinstance(message, _OF_IMAGES), "images come by streams of their own"
+        assert not isinstance(message, _OF_SNAPSHOTS), "images come by streams of their own"
         if self.step(message) and isinstance(message, Forward):
             self._news.expect(message.from_id, self._core.last_index)
 
@@ -118,7 +118,7 @@ class Intake:
             raise loss_mark.leave_mark(self._wal.directory, str(loss)) from loss
         except ImpossibleMessage as finding:
             if isinstance(finding, OtherHistory):
-                self._distrust_leader(str(finding))
+                self._on_divergence(str(finding))
             self.impossible_messages += 1
             if self.impossible_messages & self.impossible_messages - 1 == 0:  # the first, second, fourth, ...
                 kind, sender, count = type(message).__name__, f"{message.from_id:x}", self.impossible_messages
@@ -126,13 +126,13 @@ class Intake:
             return False
         return True
 
-    def _distrust_leader(self, finding: str) -> None:
-        core, distrust = self._core, self.distrust
-        is_first = not distrust.finding
-        distrust.note(finding, core.leader_id)
+    def _on_divergence(self, finding: str) -> None:
+        core, divergence = self._core, self.divergence
+        is_first = not divergence.finding
+        divergence.note(finding, core.leader_id)
         if is_first:
             self._stream.isolate()
-            core.propose(distrust.alarm())
+            core.propose(divergence.alarm())
 
 
 def check_entries(message: Message, membership: Membership) -> None:
@@ -163,7 +163,7 @@ def _check_entry(kind: int, payload: bytes, membership: Membership) -> None:
         raise ImpossibleMessage(f"a change of the membership that cannot be read: {error}") from error
 
 
-class Distrust:
+class Divergence:
     """The reaction to a leader whose history contradicts an entry that is committed on this member.
 
     Raft excludes this as long as no majority forgets its votes and acknowledgements. Two emptied disks of three are
@@ -179,7 +179,7 @@ class Distrust:
         self._alarms = 0
 
     @property
-    def ailment(self) -> str:
+    def problem(self) -> str:
         """The text for the errors of the status."""
         return f"quorate: this member and its leader have different histories: {self.finding}" if self.finding else ""
 

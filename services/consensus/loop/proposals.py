@@ -60,7 +60,7 @@ class Waiting:
     order: int  # of arrival
     deadline: float  # no client waits longer
     wanted_at: float  # when the sender last vouched for the commands; -inf after they were proposed
-    asked_at: float = inf  # of the open question to the sender
+    queried_at: float = inf  # of the open question to the sender
 
     @property
     def name(self) -> tuple[int, int, int]:
@@ -90,7 +90,7 @@ class Proposals:
         self._open: list[Waiting] = []
         self._held: list[Waiting] = []  # in the order of arrival
         self._held_bytes = 0
-        self._asked: dict[tuple[int, int, int], Waiting] = {}  # held chunks with an open question, by name
+        self._queried: dict[tuple[int, int, int], Waiting] = {}  # held chunks with an open question, by name
         self._is_due = False  # the next turn takes the way of the held chunks
         self._ref = first_ref
         self._sent: dict[bytes, Sent] = {}  # by the header of the first chunk, oldest first
@@ -116,12 +116,12 @@ class Proposals:
 
     def renew(self, body: bytes, now: float) -> None:
         """An api worker answered with the commands of a chunk that are still wanted."""
-        waiting = self._asked.pop(_name_of(body), None)
+        waiting = self._queried.pop(_name_of(body), None)
         if waiting is None:
             return
         self._is_due = True
         self._held_bytes += len(body) - len(waiting.body)
-        waiting.body, waiting.wanted_at, waiting.asked_at = body, now, inf
+        waiting.body, waiting.wanted_at, waiting.queried_at = body, now, inf
 
     def propose_open(self, term: int, now: float, is_sole_voter: bool) -> None:
         """Propose the chunks received since the last call. A leader that is the sole voter cannot lose an entry."""
@@ -148,7 +148,7 @@ class Proposals:
         for position, waiting in enumerate(held):
             if now - waiting.wanted_at > PROMPT_S and waiting.name[0] != STORAGE_WORKER:
                 ready = min(ready, position)
-                self._ask(waiting, now)
+                self._query(waiting, now)
         if ready:
             chunks, self._held = held[:ready], held[ready:]
             self._held_bytes -= _size(chunks)
@@ -164,7 +164,7 @@ class Proposals:
         """Forget the entries that are committed, and hold those that were lost with their leader for the next one."""
         last = committed[-1]
         if self._sent:
-            if committed[0].index > self._settled + 1:  # an image replaced the entries between
+            if committed[0].index > self._settled + 1:  # a snapshot replaced the entries between
                 for header in list(self._sent):
                     self._finish(header)
             elif last.index > self._settled:
@@ -181,7 +181,7 @@ class Proposals:
         """Drop chunks that have timed out. Those that wait for a leader are refused."""
 
         def is_late(waiting: Waiting) -> bool:
-            if waiting.deadline >= now and waiting.asked_at + ANSWER_S >= now:
+            if waiting.deadline >= now and waiting.queried_at + ANSWER_S >= now:
                 return False
             self.refuse(waiting.channel, waiting.body, errors.TIMEOUT)
             return True
@@ -217,7 +217,7 @@ class Proposals:
         for waiting in self._held:
             if is_over(waiting):
                 self._held_bytes -= len(waiting.body)
-                self._asked.pop(waiting.name, None)
+                self._queried.pop(waiting.name, None)
             else:
                 kept.append(waiting)
         self._held = kept
@@ -231,10 +231,10 @@ class Proposals:
             return True
         return not commands
 
-    def _ask(self, waiting: Waiting, now: float) -> None:
-        if waiting.asked_at == inf:
-            waiting.asked_at = now
-            self._asked[waiting.name] = waiting
+    def _query(self, waiting: Waiting, now: float) -> None:
+        if waiting.queried_at == inf:
+            waiting.queried_at = now
+            self._queried[waiting.name] = waiting
             waiting.channel.send(Kind.WANTED, waiting.body[: CHUNK.size])
 
     # --- entries on their way ---

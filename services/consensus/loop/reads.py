@@ -38,7 +38,7 @@ class Reads:
         self._timeout_s = timeout_s
         self._ctx = 0
         self._new: list[Read] = []
-        self._asked: dict[int, list[Read]] = {}
+        self._requested: dict[int, list[Read]] = {}
         self._on_index: Callable[[int], None] | None = None  # takes the next read index that is asked for
         self._on_index_of: tuple[int, Callable[[int], None]] | None = (
             None  # the same once it was asked for, with its ctx
@@ -63,7 +63,7 @@ class Reads:
         """
         self._on_index, self._on_index_of = on_index, None
 
-    def ask(self, read_index: Callable[[int], Refusal | None]) -> None:
+    def request(self, read_index: Callable[[int], Refusal | None]) -> None:
         """Request a read index for all new reads."""
         if not self._new and self._on_index is None:
             return
@@ -78,7 +78,7 @@ class Reads:
         elif refusal is not None:
             return
         elif self._new:
-            self._asked[self._ctx] = self._new
+            self._requested[self._ctx] = self._new
         self._new = []
 
     def confirm(self, ctx: int, index: int) -> None:
@@ -86,21 +86,21 @@ class Reads:
         if self._on_index_of is not None and self._on_index_of[0] == ctx:
             (_, on_index), self._on_index_of = self._on_index_of, None
             on_index(index)
-        reads = self._asked.pop(ctx, None)
+        reads = self._requested.pop(ctx, None)
         if reads is None:
             return
         if self._confirmed and self._confirmed[-1][0] > index:
             index = self._confirmed[-1][0]  # a later index is correct as well and keeps the queue sorted
         self._confirmed.append((index, reads))
 
-    def ask_again(self, ctx: int) -> None:
+    def retry(self, ctx: int) -> None:
         """Request a new index for the reads of `ctx`, because the leader changed."""
-        self._new = self._asked.pop(ctx, []) + self._new
+        self._new = self._requested.pop(ctx, []) + self._new
 
-    def release(self, handed_index: int, storage: Channel, storage_open: bool) -> None:
+    def release(self, delivered_index: int, storage: Channel, storage_open: bool) -> None:
         """Pass on all reads whose entries were handed to storage."""
         confirmed = self._confirmed
-        while confirmed and confirmed[0][0] <= handed_index:
+        while confirmed and confirmed[0][0] <= delivered_index:
             if not storage_open:
                 return
             for read in confirmed.popleft()[1]:
@@ -116,10 +116,10 @@ class Reads:
                 if read.deadline < now:
                     self._refuse(read, errors.TIMEOUT.id)
             self._new = [read for read in self._new if read.deadline >= now]
-        for ctx in list(self._asked):
-            if self._asked[ctx][0].deadline >= now:
+        for ctx in list(self._requested):
+            if self._requested[ctx][0].deadline >= now:
                 break
-            for read in self._asked.pop(ctx):
+            for read in self._requested.pop(ctx):
                 self._refuse(read, errors.TIMEOUT.id)
         while self._confirmed and self._confirmed[0][1][0].deadline < now:
             for read in self._confirmed.popleft()[1]:
@@ -170,7 +170,7 @@ class DirectReads:
             given = (storage.peer_incarnation, core.term)
             if given != self._given:
                 self._given = given
-                self._tell(core.commit_index)
+                self._send_permission(core.commit_index)
 
     def have_ended(self) -> bool:
         """End direct reads; True once none can be answered any more.
@@ -185,7 +185,7 @@ class DirectReads:
             return False
         if self._given[0] != storage.peer_incarnation:
             return True
-        self._tell(0)
+        self._send_permission(0)
         return False
 
     def acknowledge(self, body: bytes) -> None:
@@ -193,7 +193,7 @@ class DirectReads:
         if DIRECT.unpack(body)[1] == self._number:
             self._given = (0, 0)
 
-    def _tell(self, index: int) -> None:
+    def _send_permission(self, index: int) -> None:
         self._number += 1
         self._storage.send(Kind.DIRECT, DIRECT.pack(self._incarnation, self._number, index))
 

@@ -25,10 +25,10 @@ class Network(Protocol):
     def update(self, membership: Membership) -> None:
         """Connect to these members. Removed members are refused; unknown ones may still connect."""
 
-    def active_since(self, number: int) -> float | None:
+    def active_since(self, member_id: int) -> float | None:
         """The time (monotonic seconds) since which a member is connected; None if it is not."""
 
-    def level_of(self, number: int) -> int | None:
+    def level_of(self, member_id: int) -> int | None:
         """The level of features (`wire.levels`) that a connected member knows; None if it is not connected."""
 
     def send_snapshot(self, member: Member, snapshot: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:

@@ -1,9 +1,9 @@
 """Limits the log: in memory for followers and storage, on disk for members that are far behind.
 
-Segments stay on disk while storage could request them again, while a connected follower still needs them, and after an
-image until its receiver has caught up (`snapshots.py`). The log kept for members is limited in bytes. On a full
-disk none is kept for them, and they get another image. Before segments are dropped, the membership as of a later index
-is made durable, because it can no longer be read from the log.
+Segments stay on disk while storage could request them again, while a connected follower still needs them, and after a
+snapshot until its receiver has caught up (`snapshots.py`). The log kept for members is limited in bytes. On a full
+disk none is kept for them, and they get another snapshot. Before segments are dropped, the membership as of a later
+index is made durable, because it can no longer be read from the log.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ class Retention:
     def _droppable(self, floor: int) -> int:
         wal = self._wal
         index = max(floor - self._catchup_entries, wal.index_behind(floor, LOG_BYTES_KEPT))
-        if wal.lacks_room_because is not None:
+        if wal.no_space_error is not None:
             return index
         if wal.bytes < LOG_BYTES_MAX:
             for progress in self._core.progress().values():

@@ -68,21 +68,21 @@ class RoleReports:
     def _log_changes(self, membership: Membership) -> None:
         """Log in etcd's words how the members have changed."""
         before, self._logged_membership = self._logged_membership.members, membership
-        for number in before.keys() - membership.members.keys():
-            urls = list(before[number].peer_urls)
-            log.info("removed member", removed_remote_peer_id=f"{number:x}", removed_remote_peer_urls=urls)
-        for number, member in membership.members.items():
-            name, urls = f"{number:x}", list(member.peer_urls)
-            if number not in before:
+        for member_id in before.keys() - membership.members.keys():
+            urls = list(before[member_id].peer_urls)
+            log.info("removed member", removed_remote_peer_id=f"{member_id:x}", removed_remote_peer_urls=urls)
+        for member_id, member in membership.members.items():
+            name, urls = f"{member_id:x}", list(member.peer_urls)
+            if member_id not in before:
                 log.info(
                     "added member",
                     added_peer_id=name,
                     added_peer_peer_urls=urls,
                     added_peer_is_learner=member.is_learner,
                 )
-            elif member.peer_urls != before[number].peer_urls:
+            elif member.peer_urls != before[member_id].peer_urls:
                 log.info("updated member", updated_remote_peer_id=name, updated_remote_peer_urls=urls)
-            elif before[number].is_learner and not member.is_learner:
+            elif before[member_id].is_learner and not member.is_learner:
                 log.info("promote member", promoted_member_id=name)
 
     def _note_leader(self, role: Role) -> None:

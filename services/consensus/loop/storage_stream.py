@@ -1,4 +1,4 @@
-"""The stream to storage: committed entries in order, starting at the position of its database, or an image first.
+"""The stream to storage: committed entries in order, starting at the position of its database, or a snapshot first.
 
 Storage reports its position whenever it connects. After a restart of this process, storage may be ahead of the known
 commit index. The stream then starts when the commit index has reached that position. Storage never receives two
@@ -31,7 +31,16 @@ from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.advice import RESTORE_BACKUP, RESTORE_DATABASE
 from quorate.wire import messages
 from quorate.wire.lineage import Lineage, checksum_of
-from quorate.wire.messages import ENTRY, IMAGE, START, STORAGE_HELLO, STORAGE_LINEAGE, STORAGE_PID, STORAGE_PLACE, Kind
+from quorate.wire.messages import (
+    ENTRY,
+    SNAPSHOT_POSITION,
+    START,
+    STORAGE_HELLO,
+    STORAGE_LINEAGE,
+    STORAGE_PID,
+    STORAGE_POSITION,
+    Kind,
+)
 from quorate.wire.sockets import Channel
 
 _KIND_OF: Final = {int(kind): int(messages.EntryKind[kind.name]) for kind in EntryKind}  # by kind in the log
@@ -62,13 +71,13 @@ class StorageStream:
     ) -> None:
         """`skip_to` applies the membership changes up to an index that storage has already applied."""
         self.channel = channel
-        self.meetings = 0  # number of connections with storage so far
+        self.connections = 0  # number of connections with storage so far
         self.is_open = False  # storage receives entries
-        self.lacks_image = False  # the log does not reach back to storage's position
+        self.lacks_snapshot = False  # the log does not reach back to storage's position
         self.is_anew = False  # storage replaced a damaged database by an empty one; until `on_rebuilt`
-        self.is_installing = False  # storage received an image and has not connected with it yet
+        self.is_installing = False  # storage received a snapshot and has not connected with it yet
         self.start_index: int | None = None  # position of storage, until the log is committed that far
-        self.handed_index = 0  # newest entry sent to storage
+        self.delivered_index = 0  # newest entry sent to storage
         self.applied_index = 0
         self.reports = 0  # of storage's position so far
         self.pid = 0  # of storage; 0 if it is of a version that does not report it
@@ -95,16 +104,16 @@ class StorageStream:
         """True if storage is connected and has applied the log up to `index`."""
         return self.is_open and self.applied_index >= index
 
-    def hand(self, committed: Sequence[Entry]) -> None:
+    def deliver(self, committed: Sequence[Entry]) -> None:
         """Send committed entries to storage. If it is not connected, they are replayed later."""
         if not self.is_open:
             return
         send = self.channel.send
         for index, term, kind, payload in committed:
             send(Kind.ENTRY, ENTRY.pack(index, term, _KIND_OF[kind]), payload)
-        self.handed_index = committed[-1].index
+        self.delivered_index = committed[-1].index
         if committed[0].index <= self.applied_index:  # storage ran on during our restart and skips these
-            self._core.on_applied(min(self.applied_index, self.handed_index))
+            self._core.on_applied(min(self.applied_index, self.delivered_index))
 
     def note_applied(self, applied_index: int, durable_index: int) -> None:
         """Record storage's position."""
@@ -113,21 +122,23 @@ class StorageStream:
             self.applied_index = applied_index
             self.durable_index = durable_index
             # A storage that kept running may have applied more than is known to be committed here.
-            self._core.on_applied(min(applied_index, self.handed_index))
+            self._core.on_applied(min(applied_index, self.delivered_index))
 
-    def met(self, hello: bytes) -> None:
+    def on_connected(self, hello: bytes) -> None:
         """Storage connected, for the first time or again."""
-        self.meetings += 1
+        self.connections += 1
         self.durable_index, is_anew = STORAGE_HELLO.unpack_from(hello)
-        says_place = len(hello) >= STORAGE_HELLO.size + STORAGE_PLACE.size
-        self._applied = Applied(*STORAGE_PLACE.unpack_from(hello, STORAGE_HELLO.size)) if says_place else Applied(0, 0)
-        further = hello[STORAGE_HELLO.size + STORAGE_PLACE.size :]
+        has_position = len(hello) >= STORAGE_HELLO.size + STORAGE_POSITION.size
+        self._applied = (
+            Applied(*STORAGE_POSITION.unpack_from(hello, STORAGE_HELLO.size)) if has_position else Applied(0, 0)
+        )
+        further = hello[STORAGE_HELLO.size + STORAGE_POSITION.size :]
         self._lineage = Lineage.unpack(further) if further else None
         self.pid = int.from_bytes(further[STORAGE_LINEAGE.size :][: STORAGE_PID.size], "little")
         self._is_own = False
         self.cluster_index = None
         self.is_anew = self.is_anew or bool(is_anew)
-        self.is_open = self.lacks_image = self.is_installing = False
+        self.is_open = self.lacks_snapshot = self.is_installing = False
         self.start_index = self.durable_index
         self.resume()
 
@@ -139,7 +150,7 @@ class StorageStream:
         right.
         """
         start, core = self.start_index, self._core
-        if self.lacks_image or start is None or not self._continues_log():
+        if self.lacks_snapshot or start is None or not self._continues_log():
             return
         if start > core.commit_index:
             if core.role is Role.LEADER and start > core.last_index:
@@ -151,7 +162,7 @@ class StorageStream:
             return
         self._skip_to(start)
         core.replay_from(start)
-        self.handed_index = self.applied_index = start
+        self.delivered_index = self.applied_index = start
         self.is_open = True
         delete_received(self._disk.snapshots_path, start)
         meta = self._meta()
@@ -177,7 +188,7 @@ class StorageStream:
     def _continues_log(self) -> bool:
         """True if storage can continue at its position. False if that is unknown yet, or if it must start again."""
         core, applied = self._core, self._applied
-        match judge(core, applied, self._is_new_log, self.cluster_index):
+        match compare_history(core, applied, self._is_new_log, self.cluster_index):
             case Verdict.SAME:
                 if found := self._contradiction():
                     self._disown(found)
@@ -241,26 +252,26 @@ class StorageStream:
         """
         if self.start_index is not None and self.start_index >= index:
             return
-        self.is_open = self.lacks_image = False
+        self.is_open = self.lacks_snapshot = False
         self.start_index = None
         self.is_installing = True
-        self.channel.send(Kind.IMAGE_INSTALL, IMAGE.pack(index, term), path.encode())
+        self.channel.send(Kind.SNAPSHOT_INSTALL, SNAPSHOT_POSITION.pack(index, term), path.encode())
 
-    def take_image(self) -> bool:
-        """Request an image from storage; False if storage is not connected."""
+    def request_snapshot(self) -> bool:
+        """Request a snapshot from storage; False if storage is not connected."""
         if self.is_open:
-            self.channel.send(Kind.IMAGE_TAKE)
+            self.channel.send(Kind.SNAPSHOT_REQUEST)
         return self.is_open
 
     def _reinstall(self, start: int) -> None:
         """Handle a log that no longer reaches back to storage's position.
 
-        Install the local snapshot. If that does not help, request an image from another member.
+        Install the local snapshot. If that does not help, request a snapshot from another member.
         """
         meta = self._meta()
         path = self.snapshot_path(meta.snapshot_index)
         if path is None or start >= meta.snapshot_index:
-            self.lacks_image = True
+            self.lacks_snapshot = True
             self.start_index = start
         else:
             self.install(meta.snapshot_index, meta.snapshot_term, path)
@@ -276,7 +287,7 @@ class Applied(NamedTuple):
 class Verdict(Enum):
     """The result of comparing a database with the log."""
 
-    SAME = "same"  # the log continues the database, or the database is so old that an image replaces it
+    SAME = "same"  # the log continues the database, or the database is so old that a snapshot replaces it
     OTHER = "other"  # the database has applied an entry that was never committed in this log
     AHEAD = "ahead"  # no contradiction, but the log is not known to be committed that far
     LOST = "lost"  # the log had the entry, because storage applied it from there, and has lost it
@@ -295,7 +306,7 @@ def contradiction(core: RaftCore, cluster_id: int, lineage: Lineage) -> str:
     return ""
 
 
-def judge(core: RaftCore, applied: Applied, is_new_log: bool, cluster_index: int | None) -> Verdict:
+def compare_history(core: RaftCore, applied: Applied, is_new_log: bool, cluster_index: int | None) -> Verdict:
     """Compare the last entry applied by the database with the log.
 
     `is_new_log` is True if the log started empty beside this database, so that it may lack entries which the database

@@ -22,10 +22,10 @@ from quorate.wire import levels
 from quorate.wire.levels import Level
 
 _FORMAT: Final = 1
-KEPT: Final = 1024  # changes while an image is written; a member that waits for it causes one change a second
+KEPT: Final = 1024  # changes while a snapshot is written; a member that waits for it causes one change a second
 
 
-def member_id(peer_urls: Iterable[str], token: str, unix_seconds: int | None = None) -> int:
+def derive_member_id(peer_urls: Iterable[str], token: str, unix_seconds: int | None = None) -> int:
     """etcd's id of a member. Members added to a running cluster have an empty token and `unix_seconds`."""
     text = "".join(sorted(peer_urls)) + token
     if unix_seconds is not None:
@@ -35,7 +35,7 @@ def member_id(peer_urls: Iterable[str], token: str, unix_seconds: int | None = N
 
 def cluster_id(member_ids: Iterable[int]) -> int:
     """etcd's id of a cluster founded by these members."""
-    packed = b"".join(number.to_bytes(8, "big") for number in sorted(member_ids))
+    packed = b"".join(member_id.to_bytes(8, "big") for member_id in sorted(member_ids))
     return int.from_bytes(sha1(packed, usedforsecurity=False).digest()[:8], "big")
 
 
@@ -71,9 +71,9 @@ class Member:
     def from_json(cls, fields: dict[str, Any]) -> Member:
         """Parse the result of `as_json`; ValueError for anything else."""
         try:
-            (number,) = _numbers([fields["id"]])
+            (member_id,) = _numbers([fields["id"]])
             return cls(
-                number,
+                member_id,
                 tuple(map(str, fields["peerURLs"])),
                 str(fields.get("name", "")),
                 tuple(map(str, fields.get("clientURLs") or ())),
@@ -104,7 +104,7 @@ class Membership:
 
     def ordered(self) -> list[Member]:
         """The members by ascending id, as in all lists of etcd."""
-        return [self.members[number] for number in sorted(self.members)]
+        return [self.members[member_id] for member_id in sorted(self.members)]
 
     def with_conf(self, index: int, payload: bytes) -> Membership:
         """The membership after the CONF entry at `index`. ValueError if the payload is invalid."""
@@ -115,7 +115,7 @@ class Membership:
             members.setdefault(newcomer.id, newcomer)
         present = conf.members()
         removed = self.removed | (self.conf.members() - present)
-        kept = {number: _placed(member, conf) for number, member in members.items() if number not in removed}
+        kept = {member_id: _placed(member, conf) for member_id, member in members.items() if member_id not in removed}
         return replace(self, index=index, conf=conf, members=kept, removed=removed)
 
     def with_attributes(self, index: int, payload: bytes) -> Membership:
@@ -129,8 +129,8 @@ class Membership:
         if "clusterVersion" in fields:
             return replace(self, index=index, cluster_version=str(fields["clusterVersion"]))
         try:
-            (number,) = _numbers([fields["id"]])
-            member = self.members.get(number)
+            (member_id,) = _numbers([fields["id"]])
+            member = self.members.get(member_id)
             if member is None:
                 return replace(self, index=index)
             changed = replace(
@@ -157,14 +157,14 @@ def pack_newcomer(member: Member) -> bytes:
     return json.dumps(member.as_json()).encode()
 
 
-def pack_attributes(number: int, name: str, client_urls: Sequence[str]) -> bytes:
+def pack_attributes(member_id: int, name: str, client_urls: Sequence[str]) -> bytes:
     """Encode the ATTRIBUTES entry by which a member publishes its name and client urls."""
-    return json.dumps({"id": number, "name": name, "clientURLs": list(client_urls)}).encode()
+    return json.dumps({"id": member_id, "name": name, "clientURLs": list(client_urls)}).encode()
 
 
-def pack_peer_urls(number: int, peer_urls: Sequence[str]) -> bytes:
+def pack_peer_urls(member_id: int, peer_urls: Sequence[str]) -> bytes:
     """Encode the ATTRIBUTES entry that changes the peer urls of a member."""
-    return json.dumps({"id": number, "peerURLs": list(peer_urls)}).encode()
+    return json.dumps({"id": member_id, "peerURLs": list(peer_urls)}).encode()
 
 
 def pack_cluster_version(version: str) -> bytes:
@@ -205,11 +205,11 @@ def unpack_meta(data: bytes) -> tuple[int, Meta]:
     try:
         if fields["format"] != _FORMAT:
             raise ValueError(f"unknown format {fields['format']}")
-        counter, number, *snapshot = _numbers((fields["counter"], fields["member"], *fields["snapshot"]))
+        counter, member_id, *snapshot = _numbers((fields["counter"], fields["member"], *fields["snapshot"]))
         snapshot_index, snapshot_term = snapshot
     except (KeyError, TypeError) as error:
         raise ValueError("not what a member knows") from error
-    return counter, Meta(number, membership_from_json(fields), snapshot_index, snapshot_term)
+    return counter, Meta(member_id, membership_from_json(fields), snapshot_index, snapshot_term)
 
 
 def json_object(text: bytes) -> dict[str, Any]:
@@ -321,9 +321,9 @@ class KnownMembers:
         """The membership at `index`; None if that is too many changes ago."""
         return next((known for known in reversed(self._past) if known.index <= index), None)
 
-    def member(self, number: int) -> Member | None:
+    def member(self, member_id: int) -> Member | None:
         """A member of the configuration in force, committed or not."""
-        return self.current.members.get(number) or self._newcomers.get(number)
+        return self.current.members.get(member_id) or self._newcomers.get(member_id)
 
     def expect(self, entries: Iterable[Entry]) -> None:
         """Record members added by new entries. Their acknowledgements may be needed to commit these entries."""
@@ -335,6 +335,8 @@ class KnownMembers:
         """The current members, and the uncommitted ones that are in `present`, the configuration in force."""
         known = self.current.members
         self._newcomers = {
-            number: member for number, member in self._newcomers.items() if number in present and number not in known
+            member_id: member
+            for member_id, member in self._newcomers.items()
+            if member_id in present and member_id not in known
         }
         return replace(self.current, members=known | self._newcomers)

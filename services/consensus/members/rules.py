@@ -66,17 +66,17 @@ def check_add(membership: Membership, urls: Iterable[str], is_learner: bool, rul
         raise CallFailed(errors.TOO_MANY_LEARNERS)
 
 
-def check_remove(membership: Membership, number: int, rules: Rules, active: set[int]) -> None:
+def check_remove(membership: Membership, member_id: int, rules: Rules, active: set[int]) -> None:
     """Check etcd's conditions for removing a member."""
-    member = membership.members.get(number)
+    member = membership.members.get(member_id)
     if member is None:
         raise CallFailed(errors.MEMBER_NOT_FOUND)
     if not rules.strict or member.is_learner:
         return
     voters = [other for other in membership.members.values() if not other.is_learner]
-    rest = [other for other in voters if other.id != number]
+    rest = [other for other in voters if other.id != member_id]
     if sum(other.is_started for other in rest) < len(rest) // 2 + 1:
         raise CallFailed(errors.MEMBER_NOT_ENOUGH_STARTED)
     connected = sum(other.id in active for other in voters)
-    if number in active and connected - 1 < 1 + (len(voters) - 1) // 2:
+    if member_id in active and connected - 1 < 1 + (len(voters) - 1) // 2:
         raise CallFailed(errors.UNHEALTHY)

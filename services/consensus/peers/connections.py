@@ -38,7 +38,7 @@ RECEIVES_MAX: Final = 8  # receives from one connection in a row, so that the ot
 _RTT: Final = Struct("=I")
 _RTT_OFFSET: Final = 68  # tcpi_rtt in Linux' struct tcp_info, microseconds
 Contexts = Callable[[], ssl.SSLContext]
-Judge = Callable[[ssl.SSLSocket, str | None], object]  # raises PeerRefused; the address is None for outgoing ones
+VerifyPeer = Callable[[ssl.SSLSocket, str | None], object]  # raises PeerRefused; the address is None for outgoing ones
 
 
 class Refused(Exception):
@@ -116,7 +116,7 @@ def read_body(connection: socket.socket, length: str, deadline: float) -> bytes:
 
 
 def dial(
-    url: str, hello: Hello, context: Contexts, judge: Judge, timeout_s: float, local_host: str = ""
+    url: str, hello: Hello, context: Contexts, verify_peer: VerifyPeer, timeout_s: float, local_host: str = ""
 ) -> socket.socket:
     """Connect to another member and return the accepted connection; blocks. `local_host` is the source address, if
     given.
@@ -137,7 +137,7 @@ def dial(
         if parts.scheme in ("https", "unixs"):
             encrypted = context().wrap_socket(connection, server_hostname=parts.hostname or "localhost")
             connection = encrypted
-            judge(encrypted, None)
+            verify_peer(encrypted, None)
         with contextlib.suppress(ConnectionError):  # the peer may have refused already; read its reason below
             connection.sendall(pack_hello(hello, parts.netloc))
         status = parse_status(read_head(connection, deadline))

@@ -136,7 +136,7 @@ class Condition(NamedTuple):
 
 
 class SnapshotMeta(NamedTuple):
-    """The start of a snapshot stream, with a JSON description of the image (see `snapshots`)."""
+    """The start of a snapshot stream, with a JSON description of the snapshot (see `snapshots`)."""
 
     from_id: int
     to_id: int
@@ -156,7 +156,7 @@ class SnapshotChunk(NamedTuple):
 
 
 class SnapshotAck(NamedTuple):
-    """The receiver has all data before `offset`. At the end of the image: complete, verified and durable."""
+    """The receiver has all data before `offset`. At the end of the snapshot: complete, verified and durable."""
 
     from_id: int
     to_id: int

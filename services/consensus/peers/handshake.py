@@ -122,7 +122,7 @@ def has_forgotten(has_empty_log: bool, is_known: bool) -> bool:
     return has_empty_log and is_known
 
 
-def judge_hello(
+def check_hello(
     hello: Hello, membership: Membership, own_id: int, has_empty_log: bool = False, knows_sender: bool = False
 ) -> tuple[HTTPStatus, str]:
     """Decide on a stream request: SWITCHING_PROTOCOLS, or an error status with its reason.

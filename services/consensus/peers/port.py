@@ -25,7 +25,7 @@ from quorate.consensus.peers.handshake import (
     BadRequest,
     Hello,
     Request,
-    judge_hello,
+    check_hello,
     pack_response,
     parse_hello,
     parse_request,
@@ -111,7 +111,7 @@ class PeerPort:
                 assert self._settings.server_context is not None
                 encrypted = shake_hands(connection, self._settings.server_context)
                 connection = encrypted
-                self._settings.judge(encrypted, address.rpartition(":")[0].strip("[]"))
+                self._settings.verify_peer(encrypted, address.rpartition(":")[0].strip("[]"))
             deadline = system.clock.monotonic() + HANDSHAKE_TIMEOUT_S
             head = read_head(connection, deadline)
             if head == PREFACE:
@@ -130,9 +130,9 @@ class PeerPort:
                 connection.close()
                 return
             has_empty_log, knows_sender = self._receiver.has_empty_log, self._peers.knows_as_started(hello.from_id)
-            status, reason = judge_hello(hello, membership, self._settings.member_id, has_empty_log, knows_sender)
+            status, reason = check_hello(hello, membership, self._settings.member_id, has_empty_log, knows_sender)
             if status is HTTPStatus.CONFLICT and has_empty_log:
-                self._loop.call_soon_threadsafe(self._receiver.forgot, hello.from_id)
+                self._loop.call_soon_threadsafe(self._receiver.on_log_forgotten, hello.from_id)
             text = f"{reason}\n".encode() if reason else b""
             connection.sendall(pack_response(status, text, "text/plain; charset=utf-8", membership.cluster_id))
             if status is not HTTPStatus.SWITCHING_PROTOCOLS:
@@ -160,7 +160,7 @@ class ClientCalls:
         self._path = str(path)
         self._free = threading.BoundedSemaphore(CONNECTIONS_MAX)
 
-    def take(self, connection: socket.socket) -> None:
+    def serve(self, connection: socket.socket) -> None:
         """Serve a connection in its own thread, after its preface was read. Close it if there are too many."""
         if not self._free.acquire(blocking=False):
             connection.close()

@@ -1,7 +1,7 @@
 """Transfers a snapshot to another member, and receives one.
 
 Both sides run in threads with blocking sockets, on a connection of their own, so that a gigabyte of data delays no
-heartbeat and no entry. An image is sent in chunks with checksums, with a window and a speed limit, and an interrupted
+heartbeat and no entry. A snapshot is sent in chunks with checksums, with a window and a speed limit, and an interrupted
 transfer resumes. The receiver writes a partial file and syncs it while more data arrives. At the end it compares the
 checksum of the whole file with the sender's and makes the file durable under its final name. Only then do Raft and
 storage install it, and only then is the end acknowledged.
@@ -63,7 +63,7 @@ Install = Callable[[raft.InstallSnapshot, Membership], None]
 
 @dataclass(slots=True)
 class Snapshot:
-    """An image file of storage at one log index."""
+    """A snapshot file of storage at one log index."""
 
     index: int
     term: int
@@ -71,13 +71,13 @@ class Snapshot:
     membership: Membership
     needed_at: float  # when it was made, or when its last transfer failed
     size: int
-    name: str = field(default_factory=lambda: uuid.uuid4().hex)  # distinguishes images of the same index
-    is_wanted: bool = True  # a member still has to fetch this image, so the log behind it is kept
+    name: str = field(default_factory=lambda: uuid.uuid4().hex)  # distinguishes snapshots of the same index
+    is_wanted: bool = True  # a member still has to fetch this snapshot, so the log behind it is kept
 
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """The sender's description of an image."""
+    """The sender's description of a snapshot."""
 
     index: int
     term: int
@@ -159,18 +159,18 @@ class FrameSocket:
         return self._arrived.pop(0)
 
 
-def send(dial: Dial, own_id: int, member: Member, image: Snapshot, term: int) -> bool:
+def send(dial: Dial, own_id: int, member: Member, snapshot: Snapshot, term: int) -> bool:
     """Send a snapshot to a member; True if the member has installed it. Blocks."""
     started = system.clock.monotonic()
-    cluster_id = image.membership.cluster_id
+    cluster_id = snapshot.membership.cluster_id
     try:
         with _connect(dial, member.peer_urls, Hello(SNAPSHOT, cluster_id, own_id, member.id)) as connection:
-            _send_file(FrameSocket(connection, cluster_id, own_id, member.id), (own_id, member.id, term), image)
+            _send_file(FrameSocket(connection, cluster_id, own_id, member.id), (own_id, member.id, term), snapshot)
     except (OSError, BadRequest, Refused, PeerRefused, FrameDamaged, ValueError) as error:
-        log.warn("failed to send snapshot", to=f"{member.id:x}", index=image.index, error=explain(error))
+        log.warn("failed to send snapshot", to=f"{member.id:x}", index=snapshot.index, error=explain(error))
         return False
     took = f"{system.clock.monotonic() - started:.3f}s"
-    log.info("sent snapshot", to=f"{member.id:x}", index=image.index, bytes=image.size, took=took)
+    log.info("sent snapshot", to=f"{member.id:x}", index=snapshot.index, bytes=snapshot.size, took=took)
     return True
 
 
@@ -184,14 +184,14 @@ def _connect(dial: Dial, urls: tuple[str, ...], hello: Hello) -> socket.socket:
     raise failure
 
 
-def _send_file(frames: FrameSocket, way: tuple[int, int, int], image: Snapshot) -> None:
-    described = Described(image.index, image.term, image.size, image.name, image.membership)
+def _send_file(frames: FrameSocket, way: tuple[int, int, int], snapshot: Snapshot) -> None:
+    described = Described(snapshot.index, snapshot.term, snapshot.size, snapshot.name, snapshot.membership)
     frames.send(SnapshotMeta(*way, described.pack()))
     position = acknowledged = _acknowledged(frames)
     started, begun_at = system.clock.monotonic(), position
-    with image.path.open("rb") as file:
+    with snapshot.path.open("rb") as file:
         crc = checksum_of(file, position)
-        while position < image.size:
+        while position < snapshot.size:
             data = file.read(CHUNK_BYTES)
             if not data:
                 raise ValueError("the image became shorter")
@@ -204,7 +204,7 @@ def _send_file(frames: FrameSocket, way: tuple[int, int, int], image: Snapshot) 
             while position - acknowledged > WINDOW_CHUNKS * CHUNK_BYTES:
                 acknowledged = _acknowledged(frames)
     frames.send(SnapshotEnd(*way, crc))
-    while _acknowledged(frames) < image.size:
+    while _acknowledged(frames) < snapshot.size:
         pass
 
 
@@ -255,13 +255,13 @@ class SnapshotReceiver:
         try:
             with connection:
                 frames = FrameSocket(connection, hello.cluster_id, hello.to_id, hello.from_id)
-                self._receive_image(frames, hello)
+                self._receive_file(frames, hello)
         except (OSError, FrameDamaged, ValueError) as error:
             log.warn("failed to receive snapshot", sender=f"{hello.from_id:x}", error=str(error))
         finally:
             self._receiving.release()
 
-    def _receive_image(self, frames: FrameSocket, hello: Hello) -> None:
+    def _receive_file(self, frames: FrameSocket, hello: Hello) -> None:
         meta = frames.receive()
         if not isinstance(meta, SnapshotMeta):
             raise ValueError("the stream does not begin with what it holds")

@@ -51,12 +51,12 @@ class RoundTrips:
 
     def sample(self) -> None:
         """Add one observation for each connected stream."""
-        for number in self._peers.peers:
-            for seconds in self._peers.round_trips_s(number):
-                if number not in self.durations:
-                    self.durations[number] = Buckets(0.0001, 2, 16)
-                self.durations[number].add(seconds)
-                self.spreads.setdefault(number, Spread()).add(seconds)
+        for member_id in self._peers.peers:
+            for seconds in self._peers.round_trips_s(member_id):
+                if member_id not in self.durations:
+                    self.durations[member_id] = Buckets(0.0001, 2, 16)
+                self.durations[member_id].add(seconds)
+                self.spreads.setdefault(member_id, Spread()).add(seconds)
 
 
 def traffic_json(peers: Peers, round_trips: RoundTrips, received_appends: int, syncs: Buckets) -> str:
@@ -67,11 +67,11 @@ def traffic_json(peers: Peers, round_trips: RoundTrips, received_appends: int, s
     A follower's latency is the kernel's estimate of the round trip. etcd measures how long it writes to the socket.
     """
     followers = {
-        f"{number:x}": {
-            "latency": _latency(round_trips.spreads.get(number, Spread())),
+        f"{member_id:x}": {
+            "latency": _latency(round_trips.spreads.get(member_id, Spread())),
             "counts": {"fail": peer.sent_failures, "success": peer.sent_appends},
         }
-        for number, peer in sorted(peers.peers.items())
+        for member_id, peer in sorted(peers.peers.items())
     }
     return json.dumps(
         {
@@ -80,7 +80,7 @@ def traffic_json(peers: Peers, round_trips: RoundTrips, received_appends: int, s
             "followers": followers,
             "syncs": sum(syncs.counts),
             "sync_s": syncs.total,
-            "removed": [f"{number:x}" for number in sorted(peers.membership.removed)],
+            "removed": [f"{member_id:x}" for member_id in sorted(peers.membership.removed)],
         }
     )
 

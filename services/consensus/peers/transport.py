@@ -28,9 +28,9 @@ from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import snapshot_transfer
 from quorate.consensus.peers.connections import (
     Contexts,
-    Judge,
     Refused,
     Stream,
+    VerifyPeer,
     dial,
     tune,
 )
@@ -69,7 +69,7 @@ class Receiver(Protocol):
     def enqueue(self, arrived: list[PeerMessage]) -> None:
         """Messages of a peer have arrived."""
 
-    def forgot(self, witness: int) -> None:
+    def on_log_forgotten(self, witness: int) -> None:
         """The log is empty, and member `witness` knows that this member was started before."""
 
 
@@ -82,12 +82,12 @@ class PeerSettings:
     silence_ms: int  # a connection is closed after this time without a response
     client_context: Contexts  # for outgoing https connections
     server_context: ssl.SSLContext | None = None
-    judge: Judge = lambda _connection, _address: None
+    verify_peer: VerifyPeer = lambda _connection, _address: None
     local_host: str = ""  # source address of outgoing connections; empty: the system's choice
 
     def dial(self, url: str, hello: Hello) -> socket.socket:
         """Connect to a peer url; see `connections.dial`."""
-        return dial(url, hello, self.client_context, self.judge, self.dial_timeout_s, self.local_host)
+        return dial(url, hello, self.client_context, self.verify_peer, self.dial_timeout_s, self.local_host)
 
 
 @dataclass(slots=True)
@@ -157,18 +157,18 @@ class Peers:
         A changed address applies to the next connection, because the member still has to restart there.
         """
         self.membership = membership
-        for number in list(self.peers):
-            member = membership.members.get(number)
+        for member_id in list(self.peers):
+            member = membership.members.get(member_id)
             if member is None or not member.peer_urls:
-                self._forget(self.peers.pop(number))
-            elif member.peer_urls != self.peers[number].urls:
-                self._move(self.peers[number], member.peer_urls)
+                self._forget(self.peers.pop(member_id))
+            elif member.peer_urls != self.peers[member_id].urls:
+                self._move(self.peers[member_id], member.peer_urls)
         for key, incoming in list(self._incoming.items()):
             if key[0] in membership.removed:
                 incoming.close("the member was removed")
-        for number, member in membership.members.items():
-            if number != self._settings.member_id and number not in self.peers and member.peer_urls:
-                peer = self.peers[number] = Peer(number, member.peer_urls)
+        for member_id, member in membership.members.items():
+            if member_id != self._settings.member_id and member_id not in self.peers and member.peer_urls:
+                peer = self.peers[member_id] = Peer(member_id, member.peer_urls)
                 for link in peer.links.values():
                     self._dial(peer, link)
 
@@ -204,31 +204,31 @@ class Peers:
 
         system.threads.Thread(target=transfer, name="snapshot-send", daemon=True).start()
 
-    def knows_as_started(self, number: int) -> bool:
+    def knows_as_started(self, member_id: int) -> bool:
         """True if the member has published itself at some time."""
-        member = self.membership.members.get(number)
-        return number in self._started or (member is not None and bool(member.client_urls))
+        member = self.membership.members.get(member_id)
+        return member_id in self._started or (member is not None and bool(member.client_urls))
 
-    def active_since(self, number: int) -> float | None:
+    def active_since(self, member_id: int) -> float | None:
         """The time (monotonic seconds) since which the member is connected; None if it is not."""
-        peer = self.peers.get(number)
+        peer = self.peers.get(member_id)
         return peer.active_since if peer is not None else None
 
-    def level_of(self, number: int) -> int | None:
+    def level_of(self, member_id: int) -> int | None:
         """The level of features that a connected member knows; None if it is not connected."""
-        return self._levels[number] if (number, URGENT) in self._incoming else None
+        return self._levels[member_id] if (member_id, URGENT) in self._incoming else None
 
-    def sent_bytes(self, number: int) -> int:
+    def sent_bytes(self, member_id: int) -> int:
         """Bytes sent to a member since the start of this process."""
-        return self.peers[number].sent_bytes + sum(stream.sent_bytes for stream in self._streams(number))
+        return self.peers[member_id].sent_bytes + sum(stream.sent_bytes for stream in self._streams(member_id))
 
-    def received_bytes(self, number: int) -> int:
+    def received_bytes(self, member_id: int) -> int:
         """Bytes received from a member since the start of this process."""
-        return self.peers[number].received_bytes + sum(stream.received_bytes for stream in self._streams(number))
+        return self.peers[member_id].received_bytes + sum(stream.received_bytes for stream in self._streams(member_id))
 
-    def round_trips_s(self, number: int) -> list[float]:
+    def round_trips_s(self, member_id: int) -> list[float]:
         """The kernel's estimates of the round-trip time for all streams with a member, in seconds."""
-        return [seconds for stream in self._streams(number) if (seconds := stream.round_trip_s()) is not None]
+        return [seconds for stream in self._streams(member_id) if (seconds := stream.round_trip_s()) is not None]
 
     def close(self) -> None:
         """Close all connections."""
@@ -276,7 +276,7 @@ class Peers:
         if isinstance(outcome, Refused) and outcome.status is HTTPStatus.GONE:
             self._on_removed()
         if isinstance(outcome, Refused) and outcome.status is HTTPStatus.CONFLICT and self._receiver().has_empty_log:
-            self._receiver().forgot(peer.id)
+            self._receiver().on_log_forgotten(peer.id)
         self._complain(peer, url, explain(outcome))
         peer.next_url += 1
         self._retry(peer, link)
@@ -305,7 +305,7 @@ class Peers:
         )
         if all(each.outgoing for each in peer.links.values()):
             peer.complaints.clear()
-        self._look_active(peer)
+        self._update_active(peer)
 
     def _lost(self, peer: Peer, link: Link, stream: Stream, _reason: str) -> None:
         link.outgoing = None
@@ -318,9 +318,9 @@ class Peers:
         self._dirty.discard(stream)
         peer.sent_bytes += stream.sent_bytes
         peer.received_bytes += stream.received_bytes
-        self._look_active(peer)
+        self._update_active(peer)
 
-    def _look_active(self, peer: Peer) -> None:
+    def _update_active(self, peer: Peer) -> None:
         is_active = all(link.outgoing or (peer.id, link.kind) in self._incoming for link in peer.links.values())
         if is_active and peer.active_since is None:
             peer.active_since = system.clock.monotonic()
@@ -331,11 +331,11 @@ class Peers:
             peer.disconnects += 1
             log.warn("peer became inactive", peer_id=f"{peer.id:x}")
 
-    def _streams(self, number: int) -> list[Stream]:
+    def _streams(self, member_id: int) -> list[Stream]:
         """All open streams with a member, in both directions."""
-        links = self.peers[number].links.values()
+        links = self.peers[member_id].links.values()
         dialled = [link.outgoing for link in links if link.outgoing is not None]
-        return dialled + [stream for key, stream in self._incoming.items() if key[0] == number]
+        return dialled + [stream for key, stream in self._incoming.items() if key[0] == member_id]
 
     def _move(self, peer: Peer, urls: tuple[str, ...]) -> None:
         peer.urls = urls
@@ -370,7 +370,7 @@ class Peers:
         on_close = partial(self._ended, key)
         self._incoming[key] = Stream(self._loop, connection, decoder, bytes_max, self._receiver().enqueue, on_close)
         if (peer := self.peers.get(hello.from_id)) is not None:
-            self._look_active(peer)
+            self._update_active(peer)
 
     def _ended(self, key: tuple[int, str], stream: Stream, reason: str) -> None:
         if self._incoming.get(key) is stream:

@@ -331,11 +331,11 @@ class RaftCore:
     def on_applied(self, index: int) -> None:
         """Storage has applied all entries up to `index`."""
         state = self._state
-        assert index <= state.handed_index, "applied what was never committed"
+        assert index <= state.delivered_index, "applied what was never committed"
         state.applied_index = max(state.applied_index, index)
-        handed = state.handed
-        while handed and handed[0][0] <= index:
-            state.handed_bytes -= handed.popleft()[1]
+        delivered = state.delivered
+        while delivered and delivered[0][0] <= index:
+            state.delivered_bytes -= delivered.popleft()[1]
 
     def recall_commit(self, index: int, term: int) -> None:
         """Storage applied this entry before a restart, so it is committed, although the disk has an older commit index.
@@ -355,9 +355,9 @@ class RaftCore:
         state = self._state
         if not state.log.first_index() - 1 <= applied_index <= state.commit_index:
             raise ValueError(f"the log cannot continue a storage at index {applied_index}")
-        state.applied_index = state.handed_index = applied_index
-        state.handed.clear()
-        state.handed_bytes = 0
+        state.applied_index = state.delivered_index = applied_index
+        state.delivered.clear()
+        state.delivered_bytes = 0
 
     def report_snapshot(self, member_id: int, ok: bool, index: int = 0) -> None:
         """The member installed the snapshot requested in Ready.snapshot_peers, or the transfer failed.
@@ -393,8 +393,8 @@ class RaftCore:
             if state.ack_due:
                 replication.maybe_acknowledge(state)
             if len(state.read_requests):
-                replication.ask_leader(state)
-        return self._duties.take()
+                replication.request_read_index(state)
+        return self._duties.collect()
 
     def _lead(self) -> None:
         state = self._state

@@ -18,7 +18,7 @@ class Duties:
         self._hard_state = HardState(hard_state.term, hard_state.vote, hard_state.commit)
         self._soft_state = SoftState(Role.FOLLOWER, NOBODY)
 
-    def take(self) -> Ready | None:
+    def collect(self) -> Ready | None:
         """Return all pending duties, or None.
 
         The host calls this far more often than there are duties. The check is therefore cheap, with the likely duties
@@ -27,13 +27,13 @@ class Duties:
         state = self._state
         durability = state.durability
         hard_state, soft_state = self._hard_state, self._soft_state
-        handed = state.handed_index
+        delivered = state.delivered_index
         if not (
             state.messages
             or state.log.last_index > durability.written_index
             or state.commit_index != hard_state.commit
             or state.read_states
-            or (handed < state.commit_index and handed < durability.stable_index and self._has_room())
+            or (delivered < state.commit_index and delivered < durability.stable_index and self._has_room())
             or state.term != hard_state.term
             or state.vote != hard_state.vote
             or state.role is not soft_state.role
@@ -47,15 +47,15 @@ class Duties:
         ):
             return None
         ready = Ready()
-        self._take_writes(ready)
-        self._take_committed(ready)
-        self._take_news(ready)
+        self._collect_writes(ready)
+        self._collect_committed(ready)
+        self._collect_changes(ready)
         return ready
 
     def _has_room(self) -> bool:
-        return self._state.handed_bytes < self._state.config.apply_bytes_max
+        return self._state.delivered_bytes < self._state.config.apply_bytes_max
 
-    def _take_writes(self, ready: Ready) -> None:
+    def _collect_writes(self, ready: Ready) -> None:
         state = self._state
         durability = state.durability
         last = self._hard_state
@@ -71,20 +71,20 @@ class Duties:
             if ready.must_sync:
                 ready.number = durability.write(state.log.last_index, state.term, state.vote)
 
-    def _take_committed(self, ready: Ready) -> None:
+    def _collect_committed(self, ready: Ready) -> None:
         state = self._state
         limit = min(state.commit_index, state.durability.stable_index)
-        if state.handed_index >= limit or not self._has_room():
+        if state.delivered_index >= limit or not self._has_room():
             return
-        room = state.config.apply_bytes_max - state.handed_bytes
-        committed = state.log.entries(state.handed_index + 1, limit, room)
+        free = state.config.apply_bytes_max - state.delivered_bytes
+        committed = state.log.entries(state.delivered_index + 1, limit, free)
         ready.committed = committed
         size = sum([len(entry.payload) for entry in committed])
-        state.handed_index = committed[-1].index
-        state.handed.append((state.handed_index, size))
-        state.handed_bytes += size
+        state.delivered_index = committed[-1].index
+        state.delivered.append((state.delivered_index, size))
+        state.delivered_bytes += size
 
-    def _take_news(self, ready: Ready) -> None:
+    def _collect_changes(self, ready: Ready) -> None:
         state = self._state
         if state.messages:
             ready.messages, state.messages = state.messages, []

@@ -52,12 +52,12 @@ def campaign(state: State, transfer: bool = False) -> None:
     if state.role is Role.LEADER or state.stands_back or not state.is_promotable() or state.term >= TERM_MAX:
         return
     if state.config.pre_vote and not transfer:
-        _ask_before(state)
+        _pre_campaign(state)
     else:
         _stand(state, transfer)
 
 
-def _ask_before(state: State) -> None:
+def _pre_campaign(state: State) -> None:
     state.become_pre_candidate()
     state.votes = {state.id: True}
     log = state.log
@@ -151,11 +151,11 @@ def transfer_leader(state: State, transferee: int) -> Refusal | None:
     state.transferee = transferee
     state.election_elapsed = 0
     state.send_due = True
-    maybe_hand_over(state)
+    maybe_send_timeout_now(state)
     return None
 
 
-def maybe_hand_over(state: State) -> None:
+def maybe_send_timeout_now(state: State) -> None:
     """Send TimeoutNow if the transferee has the whole log."""
     progress = state.progress.get(state.transferee)
     if progress is not None and progress.match_index == state.log.last_index:

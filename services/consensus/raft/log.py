@@ -32,7 +32,7 @@ class LogStorage(Protocol):
         """Entries first..end-1 in order, at least one, cut before their payloads exceed `bytes_max`."""
 
 
-def take_bytes(entries: Iterable[Entry], bytes_max: int) -> list[Entry]:
+def limit_bytes(entries: Iterable[Entry], bytes_max: int) -> list[Entry]:
     """The longest prefix whose payloads fit into `bytes_max`, but at least one entry if there is one."""
     taken: list[Entry] = []
     size = 0
@@ -86,7 +86,7 @@ class RaftLog:
         return self._storage.term(index)
 
     def entries(self, first: int, last: int, bytes_max: int) -> list[Entry]:
-        """Entries first..last, cut by size as `take_bytes` does. `first` must not be before first_index()."""
+        """Entries first..last, cut by size as `limit_bytes` does. `first` must not be before first_index()."""
         assert first >= 1
         start = first - self.cached_index - 1
         if start < 0:
@@ -95,7 +95,7 @@ class RaftLog:
         wanted = self._entries[start : last - self.cached_index]
         if len(wanted) <= 1:
             return wanted
-        return take_bytes(wanted, bytes_max)
+        return limit_bytes(wanted, bytes_max)
 
     def append(self, entry: Entry) -> None:
         """Adds the next entry."""

@@ -90,11 +90,13 @@ class ReadRequests:
     unanswered request is repeated under a new number.
     """
 
-    __slots__ = ("_asked", "_next_ctx", "_ticks", "_waiting")
+    __slots__ = ("_next_ctx", "_requested", "_ticks", "_waiting")
 
     def __init__(self, first_ctx: int):
         self._next_ctx = first_ctx
-        self._asked: dict[int, tuple[int, list[int]]] = {}  # by request: the tick at which it was sent, and its reads
+        self._requested: dict[
+            int, tuple[int, list[int]]
+        ] = {}  # by request: the tick at which it was sent, and its reads
         self._waiting: list[int] = []
         self._ticks = 0
 
@@ -105,31 +107,33 @@ class ReadRequests:
         """Queue a read for the next request."""
         self._waiting.append(ctx)
 
-    def maybe_ask(self, asked_max: int) -> int | None:
-        """The number of a new request, if reads wait and fewer than `asked_max` requests are unanswered."""
-        if not self._waiting or len(self._asked) >= asked_max:
+    def maybe_request(self, requests_max: int) -> int | None:
+        """The number of a new request, if reads wait and fewer than `requests_max` requests are unanswered."""
+        if not self._waiting or len(self._requested) >= requests_max:
             return None
         self._next_ctx += 1
-        self._asked[self._next_ctx] = (self._ticks, self._waiting)
+        self._requested[self._next_ctx] = (self._ticks, self._waiting)
         self._waiting = []
         return self._next_ctx
 
     def answer(self, ctx: int) -> list[int]:
         """The reads of request `ctx`; none if the request is unknown or no longer current."""
-        _, reads = self._asked.pop(ctx, (0, []))
+        _, reads = self._requested.pop(ctx, (0, []))
         return reads
 
     def tick(self, patience_ticks: int) -> None:
         """Queue the reads of requests again that stayed unanswered for `patience_ticks`."""
         self._ticks += 1
-        if not self._asked:
+        if not self._requested:
             return
-        overdue = [ctx for ctx, (asked_at, _) in self._asked.items() if self._ticks - asked_at >= patience_ticks]
+        overdue = [
+            ctx for ctx, (requested_at, _) in self._requested.items() if self._ticks - requested_at >= patience_ticks
+        ]
         self._waiting[:0] = [read for ctx in overdue for read in self.answer(ctx)]
 
     def reset(self) -> list[int]:
         """Drop and return all reads, because the leader changed."""
-        reads = [read for _, reads in self._asked.values() for read in reads] + self._waiting
-        self._asked.clear()
+        reads = [read for _, reads in self._requested.values() for read in reads] + self._waiting
+        self._requested.clear()
         self._waiting = []
         return reads

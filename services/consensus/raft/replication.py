@@ -67,10 +67,10 @@ def _send_to(state: State, member_id: int, progress: Progress) -> None:
         state.messages.append(Commit(state.id, member_id, state.term, commit))
 
 
-def _send_append(state: State, member_id: int, progress: Progress, is_question: bool = False) -> bool:
+def _send_append(state: State, member_id: int, progress: Progress, is_probe: bool = False) -> bool:
     """Send one Append from next_index on. Returns False if a snapshot is needed instead.
 
-    The Append has no entries if there are none to send, or if `is_question` asks only for the follower's position.
+    The Append has no entries if there are none to send, or if `is_probe` asks only for the follower's position.
     """
     log = state.log
     prev_index = progress.next_index - 1
@@ -81,7 +81,7 @@ def _send_append(state: State, member_id: int, progress: Progress, is_question: 
             state.snapshot_peers.append(member_id)
         return False
     last_index = log.last_index
-    if is_question or prev_index == last_index:
+    if is_probe or prev_index == last_index:
         state.messages.append(Append(state.id, member_id, state.term, prev_index, prev_term, state.commit_index, ()))
         return True
     entries = log.entries(prev_index + 1, last_index, state.config.append_bytes_max)
@@ -115,7 +115,7 @@ def on_append_ack(state: State, message: AppendAck) -> None:
         if match_index > state.commit_index:
             maybe_commit(state)
         if message.from_id == state.transferee:
-            election.maybe_hand_over(state)
+            election.maybe_send_timeout_now(state)
 
 
 def maybe_commit(state: State) -> None:
@@ -169,7 +169,7 @@ def on_heartbeat_ack(state: State, message: HeartbeatAck) -> None:
     progress.is_active = True
     if progress.probe_due:
         progress.probe_due = False
-        _look_for_losses(state, message.from_id, progress)
+        _probe_for_losses(state, message.from_id, progress)
     if message.read_seq > progress.read_seq:
         if message.read_seq > state.read_rounds.seq:
             raise ImpossibleMessage(f"read round {message.read_seq} is confirmed before it began")
@@ -178,7 +178,7 @@ def on_heartbeat_ack(state: State, message: HeartbeatAck) -> None:
             confirm_reads(state)
 
 
-def _look_for_losses(state: State, member_id: int, progress: Progress) -> None:
+def _probe_for_losses(state: State, member_id: int, progress: Progress) -> None:
     progress.is_paused = False
     state.send_due = True
     if progress.state is not ProgressState.REPLICATE or progress.match_index >= state.log.last_index:
@@ -186,7 +186,7 @@ def _look_for_losses(state: State, member_id: int, progress: Progress) -> None:
     if len(progress.inflights) >= state.config.inflight_appends_max:
         progress.free_first()
     if progress.next_index > state.log.last_index or progress.inflight_bytes >= state.config.inflight_bytes_max:
-        _send_append(state, member_id, progress, is_question=True)  # a follower that missed an Append rejects this one
+        _send_append(state, member_id, progress, is_probe=True)  # a follower that missed an Append rejects this one
 
 
 def report_snapshot(state: State, member_id: int, ok: bool, index: int) -> None:
@@ -227,11 +227,11 @@ def confirm_reads(state: State) -> None:
                 state.messages.append(ReadResp(state.id, read.from_id, state.term, read.ctx, confirmed.read_index))
 
 
-def ask_leader(state: State) -> None:
+def request_read_index(state: State) -> None:
     """Send the leader a request for this follower's waiting reads."""
     if state.leader_id == NOBODY:
         return
-    ctx = state.read_requests.maybe_ask(state.config.read_rounds_max)
+    ctx = state.read_requests.maybe_request(state.config.read_rounds_max)
     if ctx is not None:
         state.messages.append(ReadReq(state.id, state.leader_id, state.term, ctx))
 
@@ -262,7 +262,7 @@ def on_read_resp(state: State, message: ReadResp) -> None:
 # Follower
 
 
-def hear_leader(state: State, leader_id: int) -> None:
+def follow_leader(state: State, leader_id: int) -> None:
     """Process the fact that a message of this term's leader arrived: follow it and restart the election timeout."""
     if state.role is not Role.FOLLOWER:
         if state.role is Role.LEADER:
@@ -308,7 +308,7 @@ def _check_history(state: State, message: Append, index: int) -> None:
 def on_append(state: State, message: Append) -> None:
     """Append the leader's entries if the logs agree up to them."""
     _check_entries(message)
-    hear_leader(state, message.from_id)
+    follow_leader(state, message.from_id)
     log = state.log
     entries: Sequence[Entry] = message.entries
     last_index = message.prev_index + len(entries)
@@ -350,14 +350,14 @@ def maybe_acknowledge(state: State) -> None:
 
 def on_heartbeat(state: State, message: Heartbeat) -> None:
     """Answer the leader's heartbeat at once: the answer promises nothing about the log."""
-    hear_leader(state, message.from_id)
+    follow_leader(state, message.from_id)
     _learn_commit(state, message.commit)
     state.messages.append(HeartbeatAck(state.id, message.from_id, state.term, message.read_seq))
 
 
 def on_commit(state: State, message: Commit) -> None:
     """More entries that this member acknowledged are committed."""
-    hear_leader(state, message.from_id)
+    follow_leader(state, message.from_id)
     _learn_commit(state, message.commit)
 
 
@@ -371,7 +371,7 @@ def _learn_commit(state: State, commit: int) -> None:
 
 def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
     """Replace the log by a snapshot, unless the log already has the snapshot's last entry (paper section 7)."""
-    hear_leader(state, message.from_id)
+    follow_leader(state, message.from_id)
     snapshot = message.snapshot
     if snapshot.index > INDEX_MAX or snapshot.term > message.term:
         raise ImpossibleMessage(f"a snapshot at index {snapshot.index} of term {snapshot.term}")

@@ -41,10 +41,10 @@ class Dice(Protocol):
 
 
 class State:
-    """Invariant: applied_index <= handed_index <= commit_index <= log.last_index.
+    """Invariant: applied_index <= delivered_index <= commit_index <= log.last_index.
 
-    Entries are handed to storage only when they are durable on this member: handed_index <= durability.stable_index at
-    that moment.
+    Entries are handed to storage only when they are durable on this member: delivered_index <= durability.stable_index
+    at that moment.
     """
 
     __slots__ = (
@@ -57,13 +57,13 @@ class State:
         "conf_open",
         "config",
         "confs",
+        "delivered",
+        "delivered_bytes",
+        "delivered_index",
         "dice",
         "durability",
         "election_elapsed",
         "election_timeout",
-        "handed",
-        "handed_bytes",
-        "handed_index",
         "heartbeat_elapsed",
         "id",
         "leader_id",
@@ -109,9 +109,9 @@ class State:
         self.vote = hard_state.vote
         self.commit_index = max(hard_state.commit, applied, log.cached_index)
         self.applied_index = applied  # reported by storage
-        self.handed_index = applied  # (last index, bytes) of unapplied batches
-        self.handed: deque[tuple[int, int]] = deque()  # (last index, bytes) handed and not yet applied
-        self.handed_bytes = 0
+        self.delivered_index = applied  # (last index, bytes) of unapplied batches
+        self.delivered: deque[tuple[int, int]] = deque()  # (last index, bytes) handed and not yet applied
+        self.delivered_bytes = 0
 
         self.role = Role.FOLLOWER
         self.leader_id = NOBODY
@@ -307,7 +307,7 @@ class State:
         self.durability.restore(snapshot.index)
         self.confs = ConfHistory(snapshot.conf_state, snapshot.index)
         self.conf_changed = True
-        self.commit_index = self.handed_index = snapshot.index
-        self.handed.clear()
-        self.handed_bytes = 0
+        self.commit_index = self.delivered_index = snapshot.index
+        self.delivered.clear()
+        self.delivered_bytes = 0
         self.restored = snapshot

@@ -31,7 +31,7 @@ from quorate.consensus.loop.storage_stream import StorageStream
 from quorate.consensus.members.membership import Member, Membership, Meta, pack_meta, unpack_meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import NOBODY, ConfState
-from quorate.consensus.recovery.replacement import Ask, Claim, Grant, NotGranted
+from quorate.consensus.recovery.replacement import Claim, Grant, NotGranted, SendClaim
 from quorate.node import logs
 from quorate.node.disk import quarantine
 from quorate.node.disk.directories import sync_directory
@@ -48,7 +48,7 @@ GRANT: Final = "meta.new"
 MARK: Final = "recovering"
 RETRY_S: Final = 0.5
 COMPLAIN_S: Final = 10.0  # between two log lines about the same wait
-AILMENT: Final = "quorate: this member lost its log and is recovering from the others"
+PROBLEM: Final = "quorate: this member lost its log and is recovering from the others"
 
 
 class Stopped(Exception):
@@ -56,10 +56,10 @@ class Stopped(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Help:
+class Hooks:
     """Callbacks of the recovery: ask a member, check for a stop, and report that the wait begins."""
 
-    ask: Ask
+    send_claim: SendClaim
     is_stopping: Callable[[], bool] = lambda: False
     on_wait: Callable[[Claim], None] = lambda _claim: None
 
@@ -69,7 +69,7 @@ def is_unfinished(directory: Path) -> bool:
     return (directory / GRANT).exists()
 
 
-def heal(config: Config, damage: DamagedLog, help_: Help, segment_bytes: int) -> None:
+def heal(config: Config, damage: DamagedLog, hooks: Hooks, segment_bytes: int) -> None:
     """Get a new id from the leader and start an empty log. Waits for the other members without a limit.
 
     Raises OperatorError if no other members are known; nothing is changed then.
@@ -82,8 +82,8 @@ def heal(config: Config, damage: DamagedLog, help_: Help, segment_bytes: int) ->
             f"--initial-cluster; otherwise {RESTORE_BACKUP} into another --data-dir"
         )
     log.error("the log is damaged; this member recovers from the others", damage=str(damage), file=damage.file)
-    help_.on_wait(claim)
-    grant = _wait_for_grant(claim, urls, help_)
+    hooks.on_wait(claim)
+    grant = _wait_for_grant(claim, urls, hooks)
     meta = Meta(
         grant.member_id,
         Membership(grant.cluster_id, 0, ConfState(), {member.id: member for member in grant.members}),
@@ -146,7 +146,7 @@ def _ids_in_segments(directory: Path) -> tuple[int, int]:
     return NOBODY, NOBODY
 
 
-def _wait_for_grant(claim: Claim, urls: list[str], help_: Help) -> Grant:
+def _wait_for_grant(claim: Claim, urls: list[str], hooks: Hooks) -> Grant:
     """Ask the other members in turn until one grants a new id.
 
     Also ask the leader that they name. It may have joined after the last readable membership file was written.
@@ -155,10 +155,10 @@ def _wait_for_grant(claim: Claim, urls: list[str], help_: Help) -> Grant:
     while True:
         failures: list[str] = []
         for url in urls:  # the loop appends to it
-            if help_.is_stopping():
+            if hooks.is_stopping():
                 raise Stopped
             try:
-                return help_.ask(url, claim)
+                return hooks.send_claim(url, claim)
             except NotGranted as error:
                 failures.append(str(error))
                 urls += [leader_url for leader_url in error.leader_urls if leader_url not in urls]

@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 
 from quorate.consensus.cluster.calls import Calls
 from quorate.consensus.loop.replica import Replica
-from quorate.consensus.members.membership import Member, Membership, member_id, pack_newcomer
+from quorate.consensus.members.membership import Member, Membership, derive_member_id, pack_newcomer
 from quorate.consensus.peers.connections import Contexts, to_peer
 from quorate.consensus.peers.handshake import REPLACE_PATH, BadRequest, Request, pack_response
 from quorate.consensus.raft.confchange import replacement
@@ -53,7 +53,7 @@ class Grant:
     members: tuple[Member, ...]
 
 
-Ask = Callable[[str, Claim], Grant]
+SendClaim = Callable[[str, Claim], Grant]
 
 
 class NotGranted(Exception):
@@ -64,12 +64,12 @@ class NotGranted(Exception):
         self.leader_urls = tuple(leader_urls)
 
 
-def asking(context: Contexts, timeout_s: float = ANSWER_TIMEOUT_S) -> Ask:
+def claim_sender(context: Contexts, timeout_s: float = ANSWER_TIMEOUT_S) -> SendClaim:
     """Make a function that sends a claim to a peer url. It raises NotGranted, OSError or ValueError. `context` is for
     https.
     """
 
-    def ask(url: str, claim: Claim) -> Grant:
+    def send(url: str, claim: Claim) -> Grant:
         with to_peer(url, timeout_s, context) as connection:
             connection.request("POST", REPLACE_PATH, headers=_headers(claim))
             response = connection.getresponse()
@@ -78,7 +78,7 @@ def asking(context: Contexts, timeout_s: float = ANSWER_TIMEOUT_S) -> Ask:
                 raise refusal(url, HTTPStatus(response.status), body)
             return _unpack(json.loads(body))
 
-    return ask
+    return send
 
 
 def refusal(url: str, status: HTTPStatus, body: bytes) -> NotGranted:
@@ -180,7 +180,9 @@ class Replacing:
         replica = self._replica
         membership = replica.membership
         second = int(system.clock.time())
-        while (fresh := member_id(lost.peer_urls, "", second)) in membership.members or fresh in membership.removed:
+        while (
+            fresh := derive_member_id(lost.peer_urls, "", second)
+        ) in membership.members or fresh in membership.removed:
             second += 1
         newcomer = Member(fresh, lost.peer_urls, is_learner=True)
         # A removed asking id was replaced already, but the reply was lost. Treat it as a voter unless we know better.

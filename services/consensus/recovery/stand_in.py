@@ -25,7 +25,7 @@ from quorate.wire.messages import (
 )
 from quorate.wire.sockets import Address, Channel, Endpoint, Message
 
-FIGURES = b"""\
+METRICS = b"""\
 # HELP quorate_recovering Whether this member lost its log or its database and has not got it back yet.
 # TYPE quorate_recovering gauge
 quorate_recovering 1.0
@@ -35,12 +35,12 @@ quorate_recovering 1.0
 class StandIn:
     """A member without a log and a leader, as seen by the other processes of its node."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, run_path: Path, api_workers: int, ailment: str) -> None:
-        """`ailment` is the problem shown in the status."""
+    def __init__(self, loop: asyncio.AbstractEventLoop, run_path: Path, api_workers: int, problem: str) -> None:
+        """`problem` is the problem shown in the status."""
         self._loop = loop
         self._run_path = run_path
         self._api_workers = api_workers
-        self._ailment = ailment
+        self._problem = problem
         self._endpoint: Endpoint | None = None
         self._role = Role(0, 0, 0, 0, 0, is_leader=False, is_learner=False)
 
@@ -90,12 +90,12 @@ class StandIn:
             case Kind.CLUSTER_CALL:
                 number, op = CLUSTER_CALL.unpack_from(body)
                 if op == ClusterOp.STATUS:
-                    status = rpc.StatusResponse(errors=[self._ailment])
+                    status = rpc.StatusResponse(errors=[self._problem])
                     status.header.cluster_id, status.header.member_id = self._role.cluster_id, self._role.member_id
                     channel.send(Kind.CLUSTER_REPLY, CLUSTER_REPLY.pack(number, 0), status.SerializeToString())
                 else:
                     channel.send(Kind.CLUSTER_REPLY, CLUSTER_REPLY.pack(number, errors.NO_LEADER.id))
-            case Kind.STATS_READ:
-                channel.send(Kind.STATS, body, FIGURES)
+            case Kind.METRICS_READ:
+                channel.send(Kind.METRICS, body, METRICS)
             case _:
                 pass  # for example storage's applied index, which is not needed without a log

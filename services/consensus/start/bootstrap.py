@@ -22,11 +22,11 @@ from quorate.consensus.log import loss_mark
 from quorate.consensus.log.segments import DIRECTORY_MODE, DirectoryInUse
 from quorate.consensus.log.wal import SEGMENT_BYTES, NoSpace, Wal
 from quorate.consensus.log.wal_format import DamagedLog
-from quorate.consensus.members.membership import Member, Membership, Meta, known_membership, member_id
+from quorate.consensus.members.membership import Member, Membership, Meta, derive_member_id, known_membership
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import ConfState, EntryKind, HardState
 from quorate.consensus.recovery import lost_log
-from quorate.consensus.recovery.lost_log import Help
+from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.start.member_list import FetchMembers, Known, Patience, running_cluster
 from quorate.node import logs
 from quorate.node.disk.space import is_full
@@ -59,26 +59,26 @@ def start(
     config: Config,
     fetch: FetchMembers,
     segment_bytes: int = SEGMENT_BYTES,
-    help_: Help | None = None,
+    hooks: Hooks | None = None,
     patience: Patience = Patience(),  # noqa: B008 - it is frozen
 ) -> Start:
-    """Open or create the log. With `help_` a damaged log is healed. OperatorError with one sentence if this is
+    """Open or create the log. With `hooks` a damaged log is healed. OperatorError with one sentence if this is
     impossible.
     """
     directory = config.wal_path
     try:
-        if help_ is not None and lost_log.is_unfinished(directory):
+        if hooks is not None and lost_log.is_unfinished(directory):
             lost_log.begin_anew(config, segment_bytes)
         return _begin(config, fetch, segment_bytes, patience)
     except DamagedLog as error:
         damage = error
     except AlreadyBootstrapped:
-        if help_ is None:
+        if hooks is None:
             raise
         damage = DamagedLog(str(directory), 0, "all segments are missing")
-    if help_ is None:
+    if hooks is None:
         raise OperatorError(str(damage))
-    lost_log.heal(config, damage, help_, segment_bytes)
+    lost_log.heal(config, damage, hooks, segment_bytes)
     return _begin(config, fetch, segment_bytes, patience)
 
 
@@ -127,7 +127,7 @@ def restart(config: Config, segment_bytes: int) -> Start:
     """
     directory = config.wal_path
     if config.force_new_cluster:
-        loss_mark.forgive(directory)
+        loss_mark.remove_mark(directory)
     loss_mark.check_mark(directory)
     files = MetaFiles(directory)
     wal = Wal.recover(directory, segment_bytes, fsync=not config.unsafe_no_fsync, keep_kinds=KEPT_KINDS)
@@ -194,10 +194,10 @@ def founders(config: Config) -> dict[int, Member]:
     """The members in `--initial-cluster`, by id. OperatorError if two have the same id."""
     members: dict[int, Member] = {}
     for name, urls in config.initial_members.items():
-        number = member_id(urls, config.initial_cluster_token)
-        if number in members:
-            raise OperatorError(f"member exists with identical ID {number:x}")
-        members[number] = Member(number, tuple(sorted(urls)), name)
+        member_id = derive_member_id(urls, config.initial_cluster_token)
+        if member_id in members:
+            raise OperatorError(f"member exists with identical ID {member_id:x}")
+        members[member_id] = Member(member_id, tuple(sorted(urls)), name)
     return members
 
 
@@ -313,16 +313,16 @@ def joined(config: Config, fetch: FetchMembers, patience: Patience) -> Meta:
 
 def _matched(known: Known, wanted: Mapping[str, list[str]], resolved: Callable[[str], str]) -> dict[str, Member]:
     """Match the running members with `--initial-cluster` by their urls. OperatorError unless both agree exactly."""
-    told = f"error validating peerURLs {_described(known)}"
+    prefix = f"error validating peerURLs {_described(known)}"
     if len(known.members) != len(wanted):
-        raise OperatorError(f"{told}: member count is unequal")
+        raise OperatorError(f"{prefix}: member count is unequal")
     named: dict[str, Member] = {}
     for member in known.members:
         urls = sorted(map(resolved, member.peer_urls))
         name = next((name for name, listed in wanted.items() if listed == urls), None)
         if name is None or name in named:
             raise OperatorError(
-                f"{told}: PeerURLs: no match found for existing member ({member.id:x}, "
+                f"{prefix}: PeerURLs: no match found for existing member ({member.id:x}, "
                 f"{_bracketed(member.peer_urls)}), last resolver error (<nil>)"
             )
         named[name] = member

@@ -59,21 +59,21 @@ def running_cluster(
     `peers` holds the urls of each other member. `own` returns the new member's entry in a list, or None if the list
     does not match. Raises OperatorError if no member answers, or if members of different clusters do.
     """
-    asking = _Asking(peers, fetch)
-    asking.ask()
-    if not asking.known and asking.was_late:
-        asking.ask(ANSWER_S)
-    if not asking.known:
+    survey = _Survey(peers, fetch)
+    survey.query()
+    if not survey.known and survey.was_late:
+        survey.query(ANSWER_S)
+    if not survey.known:
         raise OperatorError(
             "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
         )
     deadline = patience.now() + patience.total_s
-    is_told = False
+    is_logged = False
     while True:
-        refuse_two_clusters(asking.known)
-        lists = asking.known.values()
+        refuse_two_clusters(survey.known)
+        lists = survey.known.values()
         found = choice(lists, own)
-        have_all_answered = len(asking.known) == len(peers)
+        have_all_answered = len(survey.known) == len(peers)
         if found is not None:
             member = own(found)
             if have_all_answered or (member is not None and not member.is_started):
@@ -82,11 +82,11 @@ def running_cluster(
             return newest(lists)
         if patience.now() >= deadline:
             return found or newest(lists)
-        if not is_told:
-            is_told = True
-            log.warn("the members that answer have not heard of this one; asking again", answered=list(asking.known))
+        if not is_logged:
+            is_logged = True
+            log.warn("the members that answer have not heard of this one; asking again", answered=list(survey.known))
         patience.sleep(PAUSE_S)
-        asking.ask()
+        survey.query()
 
 
 def newest(lists: Iterable[Known]) -> Known:
@@ -115,11 +115,11 @@ def choice(lists: Iterable[Known], own: Callable[[Known], Member | None]) -> Kno
 def refuse_two_clusters(known: Mapping[str, Known]) -> None:
     """Raise OperatorError if the answers come from different clusters."""
     if len({one.cluster_id for one in known.values()}) > 1:
-        told = ", ".join(f"{name} of {one.cluster_id:x}" for name, one in known.items())
-        raise OperatorError(f"--initial-cluster names members of different clusters: {told}")
+        listed = ", ".join(f"{name} of {one.cluster_id:x}" for name, one in known.items())
+        raise OperatorError(f"--initial-cluster names members of different clusters: {listed}")
 
 
-class _Asking:
+class _Survey:
     """Asks all members, and keeps the last answer of each."""
 
     def __init__(self, peers: Mapping[str, list[str]], fetch: FetchMembers) -> None:
@@ -127,9 +127,9 @@ class _Asking:
         self.was_late = False  # a request timed out, so the member may answer given more time
         self._peers = peers
         self._fetch = fetch
-        self._told: set[str] = set()
+        self._logged: set[str] = set()
 
-    def ask(self, timeout_s: float = FIRST_ANSWER_S) -> None:
+    def query(self, timeout_s: float = FIRST_ANSWER_S) -> None:
         """Ask each member at its urls in turn. `timeout_s` applies until one member has answered."""
         for name, urls in self._peers.items():
             for url in urls:
@@ -138,8 +138,8 @@ class _Asking:
                     break
                 except (OSError, ValueError) as error:
                     self.was_late = self.was_late or isinstance(error, TimeoutError)
-                    if url not in self._told:
-                        self._told.add(url)
+                    if url not in self._logged:
+                        self._logged.add(url)
                         log.warn("failed to get cluster response", address=url, error=explain(error))
 
 
@@ -153,11 +153,11 @@ def fetch_members(context: Contexts) -> FetchMembers:
             body = response.read()
             if response.status != HTTPStatus.OK:
                 raise ValueError(f"peer answered with status {response.status}")
-            number = int(response.headers.get("X-Etcd-Cluster-ID", ""), 16)
+            cluster_id = int(response.headers.get("X-Etcd-Cluster-ID", ""), 16)
             listed = json.loads(body)
             if not isinstance(listed, list):
                 raise ValueError("peer answered with something else than its members")
             index = int(response.headers.get(MEMBERSHIP_INDEX, "0"))
-            return Known(number, [Member.from_json(fields) for fields in listed], index)
+            return Known(cluster_id, [Member.from_json(fields) for fields in listed], index)
 
     return fetch

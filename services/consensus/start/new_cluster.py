@@ -10,7 +10,7 @@ The new history therefore begins many terms later.
 
 The log of a restored member begins after index `len(members)` of term 1, as etcd's does after the entries that add the
 members. The log alone is therefore not enough for other members: a member that starts without the restored data
-receives an image.
+receives a snapshot.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ log = logs.named("bootstrap")
 FIRST_TERM: Final = 1
 
 
-def go_alone(start: Start, terms: int) -> None:
+def force_new_cluster(start: Start, terms: int) -> None:
     """Append this entry with a term that is `terms` higher; durable on return. Does nothing if the member is alone
     already.
     """

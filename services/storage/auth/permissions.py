@@ -1,7 +1,7 @@
-"""Key intervals, and whether a set of them covers another interval: pure, in O(log n) per question.
+"""Key intervals, and whether a set of them covers another interval: pure, in O(log n) per request.
 
 etcd's rule (auth/range_perm_cache.go): the union of the permissions of a user's roles must cover the WHOLE requested
-interval. Adjacent grants merge. So grants are merged once per change, and a question is one bisection.
+interval. Adjacent grants merge. So grants are merged once per change, and a request is one bisection.
 """
 
 from __future__ import annotations

@@ -122,7 +122,7 @@ class AuthStore:
         """True if the caller may access all keys: auth is disabled, or the caller has the role root."""
         return not self.enabled or (caller is not None and self._rights_of(caller.name).is_root)
 
-    # --- questions ---------------------------------------------------------------------------------------------------
+    # --- requests ---------------------------------------------------------------------------------------------------
 
     def status(self, _caller: Caller | None) -> rpc_pb2.AuthStatusResponse:
         """AuthStatus. Open to everybody, as since etcd 3.7: clients check whether they have to log in."""

@@ -70,8 +70,8 @@ def begin(database: Path, target: str, members: bytes, note_damage: Callable[[st
 
 def _ended(process: subprocess.Popen[bytes], note_damage: Callable[[str], None]) -> str:
     """Wait for the end of the process. Returns its error, which is also logged."""
-    _, said = process.communicate()
-    failure = (said.decode(errors="replace").strip().splitlines() or [f"it ended with {process.returncode}"])[-1]
+    _, report = process.communicate()
+    failure = (report.decode(errors="replace").strip().splitlines() or [f"it ended with {process.returncode}"])[-1]
     if process.returncode == DAMAGED:
         note_damage(failure)
     elif process.returncode:
@@ -134,16 +134,16 @@ def _send_from_file(stream: socket.socket, pieces: Iterator[bytes], directory: P
     from shutil import disk_usage
     from tempfile import TemporaryFile
 
-    no_room = NoBackup("the client reads slowly, and the disk has no room to keep the rest of the backup")
+    no_space = NoBackup("the client reads slowly, and the disk has no room to keep the rest of the backup")
     if disk_usage(directory).free < free_bytes_min:
-        raise no_room
+        raise no_space
     try:
         with TemporaryFile(dir=directory) as file:
             file.writelines(pieces)
             file.seek(0)
             _send_while(stream, iter(partial(file.read, FILE_PIECE_BYTES), b""), lambda: True)
     except OSError as error:
-        raise no_room if is_full(error) else error from None
+        raise no_space if is_full(error) else error from None
 
 
 def _size(path: Path) -> int:

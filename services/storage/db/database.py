@@ -86,17 +86,17 @@ class HeldStill(Exception):
 
 
 @contextmanager
-def room_for(database: Path) -> Iterator[None]:
+def detect_full_disk(database: Path) -> Iterator[None]:
     """Turn SQLite's errors for lack of space into DiskFull."""
     try:
         yield
     except sqlite3.OperationalError as error:
-        if not lacks_room(error, database):
+        if not is_disk_full(error, database):
             raise
         raise DiskFull(f"no space for the database {database}") from error
 
 
-def lacks_room(error: sqlite3.OperationalError, database: Path) -> bool:
+def is_disk_full(error: sqlite3.OperationalError, database: Path) -> bool:
     """Whether an error means that the disk is full or its quota is used up.
 
     SQLite has its own code only for ENOSPC during a write. It reports EDQUOT, and ENOSPC when the -shm file grows, as
@@ -184,7 +184,7 @@ class Database:
     def insert_pending(self) -> None:
         """Put the pending rows into the open transaction, where this connection can read them. DiskFull as `commit`."""
         if self._inserted < len(self.pending):
-            with self._room():
+            with self._rollback_if_full():
                 self._insert()
 
     def _insert(self) -> None:
@@ -204,7 +204,7 @@ class Database:
         DiskFull if there is no room. Everything is still pending then, except the changes of `run_many`.
         """
         started = system.clock.perf_counter()
-        with self._room():
+        with self._rollback_if_full():
             written = self._write()
         if written:
             self.pending = []
@@ -234,15 +234,15 @@ class Database:
         return True
 
     @contextmanager
-    def _room(self) -> Iterator[None]:
+    def _rollback_if_full(self) -> Iterator[None]:
         try:
-            with room_for(self.path):
+            with detect_full_disk(self.path):
                 yield
         except DiskFull:
-            self._take_back()
+            self._roll_back()
             raise
 
-    def _take_back(self) -> None:
+    def _roll_back(self) -> None:
         self.rollbacks += 1
         if self.connection.in_transaction:
             self.connection.execute("ROLLBACK")
@@ -253,7 +253,7 @@ class Database:
     def run_many(self, statement: str, rows: Iterable[tuple[Any, ...]]) -> None:
         """Execute a statement for every row now, as part of the next transaction. DiskFull as `commit`."""
         self._begin()
-        with self._room():
+        with self._rollback_if_full():
             self.connection.executemany(statement, rows)
 
     def _begin(self) -> None:
@@ -316,7 +316,7 @@ class Database:
             self._wal_bytes = CHECKPOINT_WAL_BYTES + 1  # retry as soon as the copy is finished
             return False
         except sqlite3.OperationalError as error:
-            if not lacks_room(error, self.path):
+            if not is_disk_full(error, self.path):
                 raise
             return False
         self.durable_index = self._checkpoint_index
@@ -428,14 +428,14 @@ def checkpoint(path: Path) -> bool:
     connection = sqlite3.connect(path.absolute(), isolation_level=None)
     try:
         connection.execute("PRAGMA synchronous = NORMAL")
-        busy, frames, taken = connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
+        busy, frames, copied = connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
     finally:
         connection.close()
-    if taken > frames:
+    if copied > frames:
         raise schema.DamagedDatabase(
-            f"the database {path} is damaged: SQLite took {taken} pages from a WAL of {frames} (its WAL-reset bug)"
+            f"the database {path} is damaged: SQLite took {copied} pages from a WAL of {frames} (its WAL-reset bug)"
         )
-    return bool(not busy and frames == taken)
+    return bool(not busy and frames == copied)
 
 
 def sync_wal(path: Path) -> None:

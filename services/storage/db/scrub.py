@@ -18,7 +18,7 @@ from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
 ROWS_AT_ONCE: Final = 128
-PAUSE_SECONDS: Final = 0.002
+PAUSE_S: Final = 0.002
 INSTRUCTIONS: Final = 100_000  # of SQLite's virtual machine between two checks whether to stop
 _ROWS: Final = "SELECT id, prev, crc, key, kv FROM history WHERE id > ? ORDER BY id LIMIT ?"
 _STRAY: Final = """
@@ -72,12 +72,12 @@ def _verify_records(
 def _is_of(record: int, key: bytes, blob: bytes) -> bool:
     """Whether the blob has this key and this revision."""
     try:
-        return _says(blob, record, key)
+        return _has_key_and_revision(blob, record, key)
     except IndexError:
         return False
 
 
-def _says(blob: bytes, record: int, key: bytes) -> bool:
+def _has_key_and_revision(blob: bytes, record: int, key: bytes) -> bool:
     start = frame_bytes(len(blob))
     length, position = read_varint(blob, start + 1)
     if blob[position : position + length] != key:
@@ -105,7 +105,7 @@ class Scrub:
 
     def _run(self) -> None:
         try:
-            verify(self._path, self._is_stopping.is_set, lambda: self._is_stopping.wait(PAUSE_SECONDS))
+            verify(self._path, self._is_stopping.is_set, lambda: self._is_stopping.wait(PAUSE_S))
         except sqlite3.OperationalError:
             return  # a lack of disk space or memory does not mean damage; the next start reads the file again
         except Exception as fault:  # the loop raises it again

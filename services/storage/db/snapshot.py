@@ -1,13 +1,13 @@
-"""Images: the whole database in one file at one applied index, made while entries are applied.
+"""Snapshots: the whole database in one file at one applied index, made while entries are applied.
 
-An image is for another member. It belongs to consensus, which sends it and deletes it. Clients get a backup in etcd's
+A snapshot is for another member. It belongs to consensus, which sends it and deletes it. Clients get a backup in etcd's
 format instead (`backup`).
 
-An image is a complete database and contains its own applied index. To make one, a low-priority process copies the file
-while `held_still` keeps it unchanged. If a long read prevents that, SQLite's VACUUM INTO makes the image. The image is
-not synced: it is not needed after a crash, and it is deleted before the system writes it to the disk.
+A snapshot is a complete database and contains its own applied index. To make one, a low-priority process copies the
+file while `held_still` keeps it unchanged. If a long read prevents that, SQLite's VACUUM INTO makes the snapshot. The
+snapshot is not synced: it is not needed after a crash, and it is deleted before the system writes it to the disk.
 
-Installing an image is a rename between closing the old database and opening the new one. So a crash leaves either the
+Installing a snapshot is a rename between closing the old database and opening the new one. So a crash leaves either the
 old or the new database.
 """
 
@@ -31,11 +31,11 @@ JOURNAL_MODE_OFFSET: Final = 18  # in the header of an SQLite file: write versio
 ROLLBACK_MODE, WAL_MODE = b"\1\1", b"\2\2"
 EXPORTS: Final = "export-*.tmp"  # left by version 0.1.0, which copied the database for clients
 STILL_TRIES: Final = 20  # attempts to copy the file while reads keep a part of it in the WAL
-STILL_PAUSE_SECONDS: Final = 0.05
+STILL_PAUSE_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class Image:
+class Snapshot:
     """A file that holds the state after the entry `index` of `term`."""
 
     index: int
@@ -43,8 +43,8 @@ class Image:
     path: Path
 
 
-def take(database: Database) -> Image:
-    """Write an image of the committed state next to the database. Earlier images are deleted.
+def create(database: Database) -> Snapshot:
+    """Write a snapshot of the committed state next to the database. Earlier snapshots are deleted.
 
     OSError or sqlite3.OperationalError if it cannot be written.
     """
@@ -52,14 +52,14 @@ def take(database: Database) -> Image:
     draft.unlink(missing_ok=True)
     try:
         _copy_committed(database, draft)
-        index, term = _standing(draft)
+        index, term = _position_of(draft)
     except BaseException:
         draft.unlink(missing_ok=True)
         raise
-    drop_images(database.path.parent)
+    drop_snapshots(database.path.parent)
     path = database.path.with_name(f"{index:016x}{SUFFIX}")
     draft.rename(path)
-    return Image(index, term, path)
+    return Snapshot(index, term, path)
 
 
 def _copy_committed(database: Database, target: Path) -> None:
@@ -71,19 +71,19 @@ def _copy_committed(database: Database, target: Path) -> None:
             if is_whole:
                 _copy_file(database.path, target)
                 return
-        system.clock.sleep(STILL_PAUSE_SECONDS)
+        system.clock.sleep(STILL_PAUSE_S)
     _copy(database.path, target)
 
 
 def drop_drafts(database: Path) -> None:
-    """Delete unfinished files of killed processes. Call it only while no image is being written."""
+    """Delete unfinished files of killed processes. Call it only while no snapshot is being written."""
     database.with_name(DRAFT).unlink(missing_ok=True)
     for path in database.parent.glob(EXPORTS):
         path.unlink(missing_ok=True)
 
 
-def drop_images(directory: Path) -> None:
-    """Delete the images that were made for members."""
+def drop_snapshots(directory: Path) -> None:
+    """Delete the snapshots that were made for members."""
     for path in directory.glob(f"*{SUFFIX}"):
         path.unlink(missing_ok=True)
 
@@ -94,7 +94,7 @@ def _copy_file(database: Path, target: Path) -> None:
     The target is deleted first: ext4 writes a truncated file to the disk as soon as it is closed.
     """
     target.unlink(missing_ok=True)
-    import subprocess  # late, because it costs memory and images are rare
+    import subprocess  # late, because it costs memory and snapshots are rare
 
     copied = subprocess.run(
         ["nice", "cp", "--", str(database), str(target)], check=False, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE
@@ -115,42 +115,42 @@ def _copy(database: Path, target: Path) -> None:
         connection.close()
 
 
-class BadImage(Exception):
-    """The received file is not a valid image. It is deleted, so that it is requested again."""
+class BadSnapshot(Exception):
+    """The received file is not a valid snapshot. It is deleted, so that it is requested again."""
 
 
 def check(path: Path, index: int) -> None:
-    """BadImage unless `path` is an image at log index `index`.
+    """BadImage unless `path` is a snapshot at log index `index`.
 
     Consensus has already compared the bytes with those that were sent. The scrub after every start reads the content,
     and each value is compared with its checksum when it is read.
     """
     try:
         schema.check_ours(path)
-        stands_at, _ = _standing(path)
+        stands_at, _ = _position_of(path)
         if stands_at != index:
             raise schema.DamagedDatabase(f"the image {path} stands at index {stands_at}, not at {index}")
     except (schema.DamagedDatabase, *schema.READING_FAILED) as damage:
         path.unlink(missing_ok=True)
-        raise BadImage(str(damage)) from damage
+        raise BadSnapshot(str(damage)) from damage
 
 
-def install(image: Path, database: Path) -> None:
-    """Replace a closed database by a checked image. The image's file is gone afterwards.
+def install(snapshot: Path, database: Path) -> None:
+    """Replace a closed database by a checked snapshot. The snapshot's file is gone afterwards.
 
-    The image keeps its name until the database is complete, so that the caller can install it again after a crash.
+    The snapshot keeps its name until the database is complete, so that the caller can install it again after a crash.
     """
-    is_near = image.parent.stat().st_dev == database.parent.stat().st_dev
-    whole = image if is_near else database.with_name(DRAFT)
+    is_near = snapshot.parent.stat().st_dev == database.parent.stat().st_dev
+    whole = snapshot if is_near else database.with_name(DRAFT)
     if not is_near:
-        shutil.copyfile(image, whole)
+        shutil.copyfile(snapshot, whole)
     with whole.open("rb") as file:
         os.fsync(file.fileno())
     for suffix in ("-wal", "-shm"):  # those of another database must not be read into this one
         Path(f"{database}{suffix}").unlink(missing_ok=True)
     whole.replace(database)
     sync_directory(database.parent)
-    image.unlink(missing_ok=True)
+    snapshot.unlink(missing_ok=True)
 
 
 def rebuild(database: Path) -> tuple[int, int]:
@@ -176,7 +176,7 @@ def rebuild(database: Path) -> tuple[int, int]:
     return before, database.stat().st_size
 
 
-def _standing(path: Path) -> tuple[int, int]:
+def _position_of(path: Path) -> tuple[int, int]:
     connection = schema.open_reader(path)
     try:
         index, term = schema.marks(connection)[:2]

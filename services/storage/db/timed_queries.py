@@ -14,7 +14,7 @@ from quorate.wire import system
 
 STEPS: Final = 50_000  # of SQLite's virtual machine between two checks of the clock: about a millisecond
 TIME_MS_MAX: Final = 60_000
-QUICK_MS: Final = 5000  # for questions that api awaits as long as any read, which is 7 s by default
+QUICK_MS: Final = 5000  # for requests that api awaits as long as any read, which is 7 s by default
 
 # A condition on the column `key`. One statement serves any number of intervals, at one lookup for each row.
 VISIBLE: Final = "(SELECT beyond IS NULL OR key < beyond FROM visible WHERE first <= key ORDER BY first DESC LIMIT 1)"

@@ -6,11 +6,11 @@ from typing import Final
 
 from quorate.node import logs
 from quorate.node.buckets import Buckets
-from quorate.storage.db.database import Database, room_for
+from quorate.storage.db.database import Database, detect_full_disk
 from quorate.storage.db.schema import PAGE_BYTES
 from quorate.wire import system
 
-SLICE_SECONDS: Final = 0.001
+SLICE_S: Final = 0.001
 PAUSE_SHARE: Final = 3  # under load, the pause after a slice is this many times as long as the slice
 log = logs.named()
 
@@ -35,8 +35,8 @@ class Rest:
 
 
 def next_size(size: int, seconds: float, least: int, most: int) -> int:
-    """The size of a slice that takes SLICE_SECONDS, if one of `size` took `seconds`. At most twice as large."""
-    return max(least, min(most, int(size * min(2.0, SLICE_SECONDS / max(seconds, 1e-6)))))
+    """The size of a slice that takes SLICE_S, if one of `size` took `seconds`. At most twice as large."""
+    return max(least, min(most, int(size * min(2.0, SLICE_S / max(seconds, 1e-6)))))
 
 
 class Vacuum:
@@ -76,7 +76,7 @@ class Vacuum:
         started = system.clock.perf_counter()
         pages = self._pages
         connection = self._database.connection
-        with room_for(self._database.path), self._database.alone_in_wal():
+        with detect_full_disk(self._database.path), self._database.alone_in_wal():
             connection.executescript(f"PRAGMA incremental_vacuum({pages})")  # `execute` would stop after the first page
         self._database.note_written(pages * PAGE_BYTES)
         (free,) = connection.execute("PRAGMA freelist_count").fetchone()

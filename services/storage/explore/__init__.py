@@ -1,1 +1,1 @@
-"""Questions beyond etcd's API: trees, searches, histories, differences and usage."""
+"""Requests beyond etcd's API: trees, searches, histories, differences and usage."""

@@ -10,7 +10,7 @@ from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import read_blobs
 from quorate.storage.db.timed_queries import VISIBLE, time_limited
 from quorate.storage.explore.key_history import fill
-from quorate.storage.explore.views import Room, View, end_of, fill_moment
+from quorate.storage.explore.views import Budget, View, end_of, fill_moment
 from quorate.storage.mvcc import moments
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred
@@ -32,56 +32,56 @@ SELECT c.key, h.prev, c.last FROM changed AS c JOIN history AS h ON h.id = c.fir
 
 
 class Differences:
-    """One question. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
+    """One request. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
 
-    def __init__(self, store: Store, view: View, question: explore.Differences) -> None:
-        self.revision = question.since
+    def __init__(self, store: Store, view: View, request: explore.Differences) -> None:
+        self.revision = request.since
         self._path: Path = store.database.path
-        self._question = question
+        self._request = request
         self._view = view
-        self._last = question.until or store.revision
+        self._last = request.until or store.revision
         self._answer = explore.Answer(
             revision=store.revision, compact_revision=store.compact_revision, partial=view.is_partial
         )
 
     def read(self) -> bytes:
         """The Answer. A key that was created and deleted in between does not differ."""
-        question, answer = self._question, self._answer
-        room = Room(question.limit, KEYS_MAX)
+        request, answer = self._request, self._answer
+        budget = Budget(request.limit, KEYS_MAX)
         bounds = (self.revision + 1 << MAIN_SHIFT, self._last + 1 << MAIN_SHIFT)
         size = 0
         with time_limited(self._path, answer, self._view.parts) as connection:
             moment_at = moments.lookup(connection)
-            for key, before, after in connection.execute(_CHANGED.format(where=VISIBLE), (*bounds, room.items + 1)):
-                if room.is_used_up or size > BYTES_MAX:
+            for key, before, after in connection.execute(_CHANGED.format(where=VISIBLE), (*bounds, budget.items + 1)):
+                if budget.is_used_up or size > BYTES_MAX:
                     answer.next = key
                     break
                 wanted = [record for record in (before, after) if record and not record & 1]
                 if not wanted:
-                    room.use(0)
+                    budget.use(0)
                     continue
                 blobs = read_blobs(connection, wanted)
                 size += sum(map(len, blobs.values()))
                 difference = answer.differences.add(key=key)
                 if before in blobs:
-                    fill(difference.before, before, blobs[before], question.values)
+                    fill(difference.before, before, blobs[before], request.values)
                     fill_moment(difference.before, moment_at(difference.before.revision))
                 if after in blobs:
-                    fill(difference.after, after, blobs[after], question.values)
+                    fill(difference.after, after, blobs[after], request.values)
                 else:
                     difference.after.revision, difference.after.deleted = after >> MAIN_SHIFT, True
                 fill_moment(difference.after, moment_at(difference.after.revision))
-                room.use(len(key) + len(difference.before.value) + len(difference.after.value))
+                budget.use(len(key) + len(difference.before.value) + len(difference.after.value))
         return answer.SerializeToString()
 
 
-def answer(store: Store, readable: IntervalSet, question: explore.Differences) -> Deferred:
+def answer(store: Store, readable: IntervalSet, request: explore.Differences) -> Deferred:
     """The differences, read later. CallFailed if a revision is compacted or in the future."""
-    first = question.since
-    if first > store.revision or question.until > store.revision:
+    first = request.since
+    if first > store.revision or request.until > store.revision:
         raise CallFailed(errors.FUTURE_REV)
     if first < max(1, store.compact_revision):
         raise CallFailed(errors.COMPACTED)
-    begin = max(question.key, question.start)
-    end = end_of(question.key) if question.prefix else question.key + b"\0"
-    return Deferred(Differences(store, View.of(readable, begin, end), question))
+    begin = max(request.key, request.start)
+    end = end_of(request.key) if request.prefix else request.key + b"\0"
+    return Deferred(Differences(store, View.of(readable, begin, end), request))

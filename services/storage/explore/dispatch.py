@@ -1,10 +1,10 @@
-"""Questions that etcd's API has no call for: trees, searches, histories and the use of space.
+"""Requests that etcd's API has no call for: trees, searches, histories and the use of space.
 
-A question sees exactly the keys that its caller may read. Answers from memory have a limited size and are given at
-once. api asks again for the rest, so that other work runs in between. Questions that need the disk run on a reader
+A request sees exactly the keys that its caller may read. Answers from memory have a limited size and are given at
+once. api asks again for the rest, so that other work runs in between. Requests that need the disk run on a reader
 thread, inside SQLite and with a time limit, so that they delay no writer.
 
-A question changes nothing. So a fault in answering it ends only the question, unless the database is at fault.
+A request changes nothing. So a fault in answering it ends only the request, unless the database is at fault.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.storage.machine.state import State
 from quorate.storage.reads.scans import Body, Deferred, Task
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
-from quorate.wire.identity import NODE, UNJUDGED, Caller
+from quorate.wire.identity import NODE, UNCHECKED, Caller
 from quorate.wire.ranges import OPEN_END
 
 EVERYTHING: Final = IntervalSet([(b"", OPEN_END)])
@@ -41,43 +41,43 @@ class Explorer:
         self._state = state
         self._usage: dict[object, tuple[float, bytes]] = {}
 
-    def ask(self, identity: bytes, body: bytes) -> bytes | Deferred:
-        """Answer one question of this caller."""
-        question = explore.Question.FromString(body)
-        answer = _contained(lambda: self._answer(identity, question))
+    def read(self, identity: bytes, body: bytes) -> bytes | Deferred:
+        """Answer one request of this caller."""
+        request = explore.Question.FromString(body)
+        answer = _contained(lambda: self._answer(identity, request))
         if not isinstance(answer, bytes):
             work = answer.work
             answer.work = (Task if isinstance(work, Task) else _Read)(work.revision, lambda: _contained(work.read))
         return answer
 
-    def _answer(self, identity: bytes, question: explore.Question) -> bytes | Deferred:
+    def _answer(self, identity: bytes, request: explore.Question) -> bytes | Deferred:
         # Only members that are explored load these.
         from quorate.storage.explore import differences, key_history, search, tree, usage, views
 
-        if question.HasField("rights") and not identity and self._state.auth.enabled:
+        if request.HasField("rights") and not identity and self._state.auth.enabled:
             return explore.Answer(grants=explore.Grants(enabled=True)).SerializeToString()  # no name, no permissions
         rights = self._rights(identity)
         readable = EVERYTHING if rights is None or rights.is_root else rights.readable
         store = self._state.store
-        match question.WhichOneof("kind"):
+        match request.WhichOneof("kind"):
             case "tree":
-                return tree.answer(store, readable, question.tree)
+                return tree.answer(store, readable, request.tree)
             case "past_tree":
-                return tree.past_answer(store, readable, question.past_tree)
+                return tree.past_answer(store, readable, request.past_tree)
             case "find":
-                return search.answer(store, readable, question.find)
+                return search.answer(store, readable, request.find)
             case "find_values":
-                return search.search_values(store, readable, question.find_values)
+                return search.search_values(store, readable, request.find_values)
             case "history":
-                return key_history.answer(store, readable, question.history)
+                return key_history.answer(store, readable, request.history)
             case "differences":
-                return differences.answer(store, readable, question.differences)
+                return differences.answer(store, readable, request.differences)
             case "moments":
-                return views.moments_of(store.moments, readable, question.moments)
+                return views.moments_of(store.moments, readable, request.moments)
             case "usage":
-                return usage.answer(store, readable, question.usage, self._usage, self._state.now)
+                return usage.answer(store, readable, request.usage, self._usage, self._state.now)
             case "hot":
-                return usage.hot(store, readable, question.hot)
+                return usage.hot(store, readable, request.hot)
             case "rights":
                 return self._grants(identity, rights)
             case _:
@@ -88,9 +88,9 @@ class Explorer:
         auth = self._state.auth
         if not auth.enabled or identity == NODE:
             return None
-        if identity == UNJUDGED:  # auth was enabled since
+        if identity == UNCHECKED:  # auth was enabled since
             raise CallFailed(errors.AUTH_OLD_REVISION)
-        caller = self._state.judge.caller(identity)
+        caller = self._state.authorizer.caller(identity)
         rights = auth.rights_of(caller)
         if rights is None:
             auth.check_keys(caller, False, b"\0")
@@ -123,7 +123,7 @@ def _contained(work: Callable[[], T]) -> T | bytes:
         return work()
     except (CallFailed, DiskFull, DamagedDatabase, DecodeError, UnicodeDecodeError, OSError):
         raise
-    except Exception as error:  # a user's question must not end the process that all writes depend on
+    except Exception as error:  # a user's request must not end the process that all writes depend on
         code = getattr(error, "sqlite_errorcode", None)
         if code is not None and code & 0xFF not in _QUERY_FAULTS:
             raise

@@ -10,7 +10,7 @@ from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import checked
 from quorate.storage.db.records import parsed
 from quorate.storage.db.timed_queries import time_limited
-from quorate.storage.explore.views import Room, View, fill_moment
+from quorate.storage.explore.views import Budget, View, fill_moment
 from quorate.storage.mvcc import moments
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred
@@ -31,32 +31,32 @@ _CHANGES: Final = "SELECT count(*) FROM history WHERE id >= ? AND id < ?"
 
 
 class KeyHistory:
-    """One question. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
+    """One request. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
 
-    def __init__(self, store: Store, question: explore.History) -> None:
+    def __init__(self, store: Store, request: explore.History) -> None:
         self.revision = max(0, store.compact_revision)
         self._path: Path = store.database.path
-        self._question = question
-        self._newest = store.index.newest.get(question.key, 0)
+        self._request = request
+        self._newest = store.index.newest.get(request.key, 0)
         self._answer = explore.Answer(revision=store.revision, compact_revision=store.compact_revision)
 
     def read(self) -> bytes:
         """The Answer."""
-        question, answer = self._question, self._answer
-        room = Room(question.limit, VERSIONS_MAX)
-        below = question.below if 0 < question.below <= answer.revision else answer.revision + 1
+        request, answer = self._request, self._answer
+        budget = Budget(request.limit, VERSIONS_MAX)
+        below = request.below if 0 < request.below <= answer.revision else answer.revision + 1
         size = 0
         with time_limited(self._path, answer) as connection:
             moment_at = moments.lookup(connection)
             rows = connection.execute(_WALK, (self._newest, below << MAIN_SHIFT))
             for record, _, _, blob in checked(rows):
-                if room.is_used_up or size > BYTES_MAX:
+                if budget.is_used_up or size > BYTES_MAX:
                     answer.next = b"%d" % answer.versions[-1].revision
                     break
                 size += len(blob)
                 version = answer.versions.add()
-                fill(version, record, blob, question.values)
-                room.use(len(version.value))
+                fill(version, record, blob, request.values)
+                budget.use(len(version.value))
                 fill_moment(version, moment_at(version.revision))
                 main = record >> MAIN_SHIFT << MAIN_SHIFT
                 (version.changes,) = connection.execute(_CHANGES, (main, main + (1 << MAIN_SHIFT))).fetchone()
@@ -77,7 +77,7 @@ def fill(version: explore.Version, record: int, blob: bytes, with_value: bool) -
         version.value = pair.value
 
 
-def answer(store: Store, readable: IntervalSet, question: explore.History) -> Deferred:
+def answer(store: Store, readable: IntervalSet, request: explore.History) -> Deferred:
     """The history of a key. Only for keys that the caller may read."""
-    View.of(readable, question.key, question.key + b"\0")
-    return Deferred(KeyHistory(store, question))
+    View.of(readable, request.key, request.key + b"\0")
+    return Deferred(KeyHistory(store, request))

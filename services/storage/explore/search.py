@@ -14,7 +14,7 @@ from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db import schema
 from quorate.storage.db.records import parsed
 from quorate.storage.db.timed_queries import QUICK_MS, VISIBLE, deadline, time_limited
-from quorate.storage.explore.views import Room, View, end_of
+from quorate.storage.explore.views import Budget, View, end_of
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred
 from quorate.wire import system
@@ -35,20 +35,20 @@ _CANDIDATES: Final = (
 )
 
 
-def answer(store: Store, readable: IntervalSet, question: explore.Find) -> bytes:
+def answer(store: Store, readable: IntervalSet, request: explore.Find) -> bytes:
     """The keys of the next slice that contain every word. Case matters only if a word has a capital letter."""
-    view = View.of(readable, question.prefix, end_of(question.prefix))
+    view = View.of(readable, request.prefix, end_of(request.prefix))
     found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
-    room = Room(question.limit, HITS_MAX)
-    words = list(question.words)
-    keys, is_last = _slice(store, view, question.start, max(1, len(words)))
+    budget = Budget(request.limit, HITS_MAX)
+    words = list(request.words)
+    keys, is_last = _slice(store, view, request.start, max(1, len(words)))
     found.searched = len(keys)
     found.next = b"" if is_last else keys[-1] + b"\0"
     for position in _hits(keys, words):
         key = keys[position]
         found.children.add(path=key, keys=1, mod_revision=store.index.newest[key] >> MAIN_SHIFT)
-        room.use(len(key))
-        if room.is_used_up:
+        budget.use(len(key))
+        if budget.is_used_up:
             found.searched, found.next = position + 1, key + b"\0"
             break
     return found.SerializeToString()
@@ -83,19 +83,19 @@ def _hits(keys: list[bytes], words: list[bytes]) -> list[int]:
     return positions
 
 
-def search_values(store: Store, readable: IntervalSet, question: explore.FindValues) -> Deferred:
+def search_values(store: Store, readable: IntervalSet, request: explore.FindValues) -> Deferred:
     """The keys whose current value contains every word, the latest change first.
 
     When the time or the limit is reached, `next` names the record below which the search continues.
     """
     from quorate.storage.reads.scans import Task
 
-    view = View.of(readable, question.prefix, end_of(question.prefix))
+    view = View.of(readable, request.prefix, end_of(request.prefix))
     newest = store.index.newest
-    first_below = question.below or (store.revision + 1 << MAIN_SHIFT)
+    first_below = request.below or (store.revision + 1 << MAIN_SHIFT)
     found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
-    room = Room(question.limit, HITS_MAX)
-    words = list(question.words)
+    budget = Budget(request.limit, HITS_MAX)
+    words = list(request.words)
     # SQLite finds candidates: it also sees the end of the key and the revisions, which precede the value.
     statement = _CANDIDATES.format(where=VISIBLE + " AND instr(substr(kv, length(key)), ?)" * len(words))
 
@@ -105,16 +105,16 @@ def search_values(store: Store, readable: IntervalSet, question: explore.FindVal
         for record, key, blob in connection.execute(statement, (lowest, below, *words)):
             if newest.get(key) == record and _has_words(blob, words):
                 found.children.add(path=key, keys=1, mod_revision=record >> MAIN_SHIFT)
-                room.use(len(key))
-                if room.is_used_up:
+                budget.use(len(key))
+                if budget.is_used_up:
                     return int(record)
         return lowest
 
     def work() -> bytes:
-        ends_at = deadline(question.time_ms)
-        with time_limited(store.database.path, found, view.parts, question.time_ms + QUICK_MS) as connection:
+        ends_at = deadline(request.time_ms)
+        with time_limited(store.database.path, found, view.parts, request.time_ms + QUICK_MS) as connection:
             below = search_piece(connection, first_below)
-            while below and not room.is_used_up and system.clock.monotonic() < ends_at:
+            while below and not budget.is_used_up and system.clock.monotonic() < ends_at:
                 below = search_piece(connection, below)
             found.next = b"%d" % below if below else b""
         return found.SerializeToString()

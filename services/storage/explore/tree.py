@@ -15,7 +15,7 @@ from sortedcontainers import SortedList
 
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
-from quorate.storage.explore.views import Interval, Room, View, end_of
+from quorate.storage.explore.views import Budget, Interval, View, end_of
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -24,43 +24,43 @@ JOINED_BYTES_MAX: Final = 4096  # of a folder that is merged with its subfolders
 CHANGES_MAX: Final = 5000  # between the revision and the present: a few milliseconds of the main thread
 
 
-def answer(store: Store, readable: IntervalSet, question: explore.Tree) -> bytes:
+def answer(store: Store, readable: IntervalSet, request: explore.Tree) -> bytes:
     """The children of a prefix in order, at most CHILDREN_MAX at a time."""
-    view = View.of(readable, question.prefix, end_of(question.prefix))
+    view = View.of(readable, request.prefix, end_of(request.prefix))
     found = explore.Answer(
         revision=store.revision, compact_revision=store.compact_revision, partial=view.is_partial, total=0
     )
-    room = Room(question.limit, CHILDREN_MAX)
+    budget = Budget(request.limit, CHILDREN_MAX)
     for first, end in view.parts:
         last = end_position(store.index.live, end)
         found.total += max(0, last - store.index.live.bisect_left(first))
-        if not found.next and (end is None or question.start < end):
-            _walk(store, (max(first, question.start), end), question, found, room)
+        if not found.next and (end is None or request.start < end):
+            _walk(store, (max(first, request.start), end), request, found, budget)
     return found.SerializeToString()
 
 
-def _walk(store: Store, part: Interval, question: explore.Tree, found: explore.Answer, room: Room) -> None:
+def _walk(store: Store, part: Interval, request: explore.Tree, found: explore.Answer, budget: Budget) -> None:
     """Add the children of a part."""
     index = store.index
     key, end = part
-    sets = [index.live, index.dead] if question.deleted else [index.live]
+    sets = [index.live, index.dead] if request.deleted else [index.live]
     while True:
         starts = [keys.bisect_left(key) for keys in sets]
         nearest = min((keys[at] for keys, at in zip(sets, starts, strict=True) if at < len(keys)), default=None)
         if nearest is None or (end is not None and nearest >= end):
             return
-        if room.is_used_up:
+        if budget.is_used_up:
             found.next = nearest
             return
-        room.use(len(nearest))
-        cut = nearest.find(question.delimiter, len(question.prefix)) if question.delimiter else -1
+        budget.use(len(nearest))
+        cut = nearest.find(request.delimiter, len(request.prefix)) if request.delimiter else -1
         if cut < 0:
             record = index.newest[nearest]
             is_dead = record & 1
             found.children.add(path=nearest, keys=1 - is_dead, deleted=is_dead, mod_revision=record >> MAIN_SHIFT)
             key = nearest + b"\0"
             continue
-        folder = nearest[: cut + len(question.delimiter)]
+        folder = nearest[: cut + len(request.delimiter)]
         beyond = end_of(folder)
         if beyond is None or (end is not None and end < beyond):
             beyond = end
@@ -72,7 +72,7 @@ def _walk(store: Store, part: Interval, question: explore.Tree, found: explore.A
             if start < stop
             for each in (keys[start], keys[stop - 1])
         ]
-        add_folder(found, folder, joined(ends, folder, question.delimiter), counts)
+        add_folder(found, folder, joined(ends, folder, request.delimiter), counts)
         if beyond is None:
             return
         key = beyond
@@ -155,22 +155,22 @@ class Keys:
         return found
 
 
-def past_answer(store: Store, readable: IntervalSet, question: explore.PastTree) -> bytes:
+def past_answer(store: Store, readable: IntervalSet, request: explore.PastTree) -> bytes:
     """The children of a prefix in order, at most CHILDREN_MAX at a time. `interrupted`: the revision is too old."""
-    tree = question.tree
-    revision = store.check_revision(question.revision)
+    tree = request.tree
+    revision = store.check_revision(request.revision)
     view = View.of(readable, tree.prefix, end_of(tree.prefix))
     found = explore.Answer(revision=revision, compact_revision=store.compact_revision, partial=view.is_partial)
     if _is_too_old(store, revision):
         found.interrupted = True
         return found.SerializeToString()
     keys = Keys(store, revision)
-    room = Room(tree.limit, CHILDREN_MAX)
+    budget = Budget(tree.limit, CHILDREN_MAX)
     for first, end in view.parts:
         found.total += keys.count(first, end)
         if found.next or (tree.start and end is not None and end <= tree.start):
             continue
-        _walk_past(keys, (max(first, tree.start), end), tree, found, room)
+        _walk_past(keys, (max(first, tree.start), end), tree, found, budget)
     return found.SerializeToString()
 
 
@@ -182,14 +182,14 @@ def _is_too_old(store: Store, revision: int) -> bool:
     return bool(store.database.connection.execute(beyond, (revision + 1 << MAIN_SHIFT, CHANGES_MAX)).fetchall())
 
 
-def _walk_past(keys: Keys, part: Interval, tree: explore.Tree, found: explore.Answer, room: Room) -> None:
+def _walk_past(keys: Keys, part: Interval, tree: explore.Tree, found: explore.Answer, budget: Budget) -> None:
     """Add the children of a part."""
     begin, end = part
     while (nearest := keys.first(begin, end)) is not None:
-        if room.is_used_up:
+        if budget.is_used_up:
             found.next = nearest
             return
-        room.use(len(nearest))
+        budget.use(len(nearest))
         cut = nearest.find(tree.delimiter, len(tree.prefix)) if tree.delimiter else -1
         if cut < 0:
             found.children.add(path=nearest, keys=1, mod_revision=keys.record(nearest) >> MAIN_SHIFT)

@@ -8,7 +8,7 @@ from typing import Final
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.timed_queries import TIME_MS_MAX, VISIBLE, deadline, time_limited
-from quorate.storage.explore.views import Room, View, end_of
+from quorate.storage.explore.views import Budget, View, end_of
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred
 from quorate.wire import system
@@ -63,23 +63,23 @@ _OLDEST: Final = "SELECT min(id), count(*) FROM (SELECT id FROM history ORDER BY
 
 
 def answer(
-    store: Store, readable: IntervalSet, question: explore.Usage, kept: dict[object, tuple[float, bytes]], now: float
+    store: Store, readable: IntervalSet, request: explore.Usage, kept: dict[object, tuple[float, bytes]], now: float
 ) -> bytes | Deferred:
-    """Bytes of each child, the largest first. One such question runs at a time, and its answer is cached."""
+    """Bytes of each child, the largest first. One such request runs at a time, and its answer is cached."""
     from quorate.storage.reads.scans import Task
 
-    view = View.of(readable, question.prefix, end_of(question.prefix))
-    place = (question.prefix, question.delimiter, tuple(view.parts), store.database.marks.finished_compact_revision)
+    view = View.of(readable, request.prefix, end_of(request.prefix))
+    place = (request.prefix, request.delimiter, tuple(view.parts), store.database.marks.finished_compact_revision)
     for old in [each for each, (until, _) in list(kept.items()) if now >= until]:
         del kept[old]
     if place in kept:
         return kept[place][1]
     found = explore.Answer(revision=store.revision, compact_revision=store.compact_revision, partial=view.is_partial)
     end = store.revision + 1 << MAIN_SHIFT
-    values: dict[str, object] = {"delimiter": question.delimiter, "skip": len(question.prefix) + 1, "end": end}
+    values: dict[str, object] = {"delimiter": request.delimiter, "skip": len(request.prefix) + 1, "end": end}
 
     def work() -> bytes:
-        began, ends_at = system.clock.monotonic(), deadline(question.time_ms)
+        began, ends_at = system.clock.monotonic(), deadline(request.time_ms)
         # The sums are in memory, because people ask this when the disk is full.
         with time_limited(store.database.path, found, view.parts, TIME_MS_MAX, "MEMORY") as connection:
             found.interrupted = not _sum_up(connection, _PIECE.format(where=VISIBLE), values, ends_at)
@@ -106,34 +106,34 @@ def _sum_up(connection: sqlite3.Connection, statement: str, values: dict[str, ob
 
 def _add_largest(connection: sqlite3.Connection, found: explore.Answer) -> None:
     (found.searched,) = connection.execute("SELECT coalesce(sum(changes), 0) FROM sums").fetchone()
-    room = Room(0, CHILDREN_MAX)
-    for path, folder, live, deleted, present, size, changes in connection.execute(_LARGEST, (room.items,)):
+    budget = Budget(0, CHILDREN_MAX)
+    for path, folder, live, deleted, present, size, changes in connection.execute(_LARGEST, (budget.items,)):
         sizes = {"bytes": present, "history_bytes": size - present}
         found.children.add(path=path, folder=bool(folder), keys=live, deleted=deleted, changes=changes, **sizes)
-        room.use(len(path))
-        if room.is_used_up:
+        budget.use(len(path))
+        if budget.is_used_up:
             return
 
 
-def hot(store: Store, readable: IntervalSet, question: explore.Hot) -> Deferred:
+def hot(store: Store, readable: IntervalSet, request: explore.Hot) -> Deferred:
     """The keys with the most changes among the newest ones. Computed on request, so writes do no counting."""
     from quorate.storage.reads.scans import Task
 
-    view = View.of(readable, question.prefix, end_of(question.prefix))
+    view = View.of(readable, request.prefix, end_of(request.prefix))
     found = explore.Answer(revision=store.revision, partial=view.is_partial)
-    last = min(question.last, HOT_MAX)
-    room = Room(question.limit, HOT_KEYS_MAX)
+    last = min(request.last, HOT_MAX)
+    budget = Budget(request.limit, HOT_KEYS_MAX)
 
     def work() -> bytes:
         with time_limited(store.database.path, found, view.parts) as connection:
             oldest, found.total = connection.execute(_OLDEST, (last,)).fetchone()
             found.searched = store.revision + 1 - (oldest >> MAIN_SHIFT) if oldest else 0
-            for key, changes, newest, size in connection.execute(_HOT.format(where=VISIBLE), (last, room.items)):
+            for key, changes, newest, size in connection.execute(_HOT.format(where=VISIBLE), (last, budget.items)):
                 found.children.add(
                     path=key, changes=changes, mod_revision=newest >> MAIN_SHIFT, keys=1 - (newest & 1), bytes=size
                 )
-                room.use(len(key))
-                if room.is_used_up:
+                budget.use(len(key))
+                if budget.is_used_up:
                     break
         return found.SerializeToString()
 

@@ -15,11 +15,11 @@ Interval = tuple[bytes, bytes | None]  # first key, first key beyond it or None
 ANSWER_BYTES: Final = 1024 * 1024  # of keys and values; the item that exceeds them is the last one of an answer
 
 
-class Room:
+class Budget:
     """The number of items and bytes that still fit into an answer."""
 
     def __init__(self, wanted: int, items_max: int) -> None:
-        """`wanted` is the question's limit, 0 for none."""
+        """`wanted` is the request's limit, 0 for none."""
         self.items = min(wanted, items_max) if wanted > 0 else items_max
         self._bytes = ANSWER_BYTES
 
@@ -60,10 +60,10 @@ def fill_moment(version: explore.Version, moment: Moment) -> None:
         version.unix_s, version.user, version.cause = moment.unix_s, moment.user.decode(), moment.cause
 
 
-def moments_of(moments: Moments, readable: IntervalSet, question: explore.Moments) -> bytes:
+def moments_of(moments: Moments, readable: IntervalSet, request: explore.Moments) -> bytes:
     """The moments of changes that api has already shown to the caller. Only for keys that the caller may read."""
     found = explore.Answer()
-    for change in question.changes:
+    for change in request.changes:
         if readable.covers(change.key, b""):
             fill_moment(found.versions.add(revision=change.revision), moments.at(change.revision))
     return found.SerializeToString()

@@ -30,7 +30,7 @@ class Alarms:
         self.changes: list[tuple[Alarm, bool]] = []
         self.is_out_of_space = False
         self.is_corrupt = False
-        self._judge()
+        self._update_flags()
 
     def get(self, kind: int) -> list[Alarm]:
         """Alarms of one kind, or all alarms for NONE, ordered by kind and member."""
@@ -50,7 +50,7 @@ class Alarms:
             self.active.add(alarm)
             self.changes.append((alarm, True))
             audit.alarm_changed(kind, member_id, is_active=True)
-            self._judge()
+            self._update_flags()
         return [alarm]
 
     def deactivate(self, member_id: int, kind: int) -> list[Alarm]:
@@ -61,7 +61,7 @@ class Alarms:
         self.active.remove(alarm)
         self.changes.append((alarm, False))
         audit.alarm_changed(kind, member_id, is_active=False)
-        self._judge()
+        self._update_flags()
         return [alarm]
 
     def check_write(self, cost: int) -> None:
@@ -71,7 +71,7 @@ class Alarms:
         if cost and self.is_out_of_space:
             raise CallFailed(errors.NO_SPACE)
 
-    def _judge(self) -> None:
+    def _update_flags(self) -> None:
         kinds = {kind for kind, _ in self.active}
         self.is_out_of_space = rpc_pb2.NOSPACE in kinds
         self.is_corrupt = rpc_pb2.CORRUPT in kinds

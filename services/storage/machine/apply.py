@@ -52,7 +52,7 @@ class UnknownCommand(OperatorError):
         )
 
 
-class NoRoom(CallFailed):
+class QuotaReached(CallFailed):
     """The change was made, and with it the database reached its quota."""
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ class Applier:
         self.alarms = state.alarms
         self.auth = state.auth
         self.v2_store = state.v2
-        self.judge = state.judge
+        self.authorizer = state.authorizer
         self.headers = state.headers
         self.is_awaited = True  # False: the chunk is of another member, and its results are dropped
         self.counts = dict.fromkeys(("put", "delete", "txn"), 0)
@@ -105,7 +105,7 @@ class Applier:
         alarms = self.alarms
         self._guarded = alarms.is_out_of_space or alarms.is_corrupt or self._may_reach_quota(chunk)
         commands = self._commands
-        judged = self.auth.enabled and chunk.origin.worker != STORAGE_WORKER
+        is_checked = self.auth.enabled and chunk.origin.worker != STORAGE_WORKER
         results: list[bytes | OutOfSpace] = []
         store = self.store
         unix_s, packed = split_stamp(chunk.commands)
@@ -114,19 +114,19 @@ class Applier:
         for op, identity, body in commands_of(packed):
             command = commands.get(op)
             try:
-                if judged:
-                    self.judge.check(op, identity, body)
+                if is_checked:
+                    self.authorizer.check(op, identity, body)
                 if command is not None:
                     answer = command(body)
                 elif op in AUTH_COMMANDS:
                     answer = self._change_auth(op, identity, body)
-                    judged = self.auth.enabled and chunk.origin.worker != STORAGE_WORKER
+                    is_checked = self.auth.enabled and chunk.origin.worker != STORAGE_WORKER
                 elif op in OPS:
                     results.append(UNKNOWN)
                     continue
                 else:
                     raise UnknownCommand(op, self.index)
-            except NoRoom:
+            except QuotaReached:
                 results.append(OutOfSpace())
             except CallFailed as failure:
                 assert not self.store.sub, "a command that fails has changed nothing"
@@ -138,14 +138,14 @@ class Applier:
                 if self.is_awaited:
                     results.append(_pack_result(0, len(answer)) + answer)
             if records and store.revision != revision:
-                user = self.judge.caller(identity).name if judged else ""
+                user = self.authorizer.caller(identity).name if is_checked else ""
                 store.moments.note(revision + 1, unix_s, user, op)
                 revision = store.revision
         return results
 
     def follow_cluster_version(self, version: str) -> None:
-        """Apply the next entries by the rules of this cluster version (see `judge`)."""
-        self.judge.follows_first_release = version == CLUSTER_VERSION_OF_LEVEL_0
+        """Apply the next entries by the rules of this cluster version (see `authorizer`)."""
+        self.authorizer.follows_first_release = version == CLUSTER_VERSION_OF_LEVEL_0
 
     # --- keys --------------------------------------------------------------------------------------------------------
 
@@ -309,7 +309,7 @@ class Applier:
         return self.headers.at(self.store.revision) + response.SerializeToString()
 
     def _change_auth(self, op: int, identity: bytes, body: bytes) -> bytes:
-        caller = self.judge.caller(identity)
+        caller = self.authorizer.caller(identity)
         response = self.auth.apply(op, caller, body)
         audit.auth_changed(op, body, caller.name if caller else "")
         return self.headers.at(self.store.revision) + response.SerializeToString()
@@ -355,4 +355,4 @@ class Applier:
         """NoRoom if the database has reached its quota. The change was made nevertheless."""
         if self._space.left_bytes <= 0:
             self._space.on_quota_reached()
-            raise NoRoom
+            raise QuotaReached

@@ -15,7 +15,7 @@ from struct import Struct
 from typing import Final
 
 REPORT: Final = Struct("<QQI")  # log index of the check, member id, hash
-SETTLE_SECONDS: Final = 10.0  # after the last report; members that report later are compared in the next check
+SETTLE_S: Final = 10.0  # after the last report; members that report later are compared in the next check
 NOBODY_KNOWS: Final = 0  # the member id of an alarm when there is no majority
 
 
@@ -62,7 +62,7 @@ class Corruption:
     def is_due(self, now: float, compact_revision: int, is_leader: bool) -> bool:
         """Whether to propose a check now. Never while the leader still waits for reports."""
         if self._wants_initial and now >= self._next_initial:
-            self._next_initial = now + SETTLE_SECONDS
+            self._next_initial = now + SETTLE_S
             return True
         if not is_leader or self._check is not None:
             return False
@@ -93,7 +93,7 @@ class Corruption:
     def verdict(self, now: float) -> tuple[int, list[int]] | None:
         """(log index, corrupt members) of a finished check. Returned once per check."""
         check = self._check
-        if check is None or now - check.reported_at < SETTLE_SECONDS:
+        if check is None or now - check.reported_at < SETTLE_S:
             return None
         self._check = None
         return check.index, corrupt_members(check.hashes)

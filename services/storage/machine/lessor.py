@@ -31,13 +31,13 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 
 TTL_MAX: Final = 9_000_000_000  # seconds; etcd's limit
-EXPIRE_RETRY_SECONDS: Final = 7.0  # a proposal to expire without effect after this time was lost
+EXPIRE_RETRY_S: Final = 7.0  # a proposal to expire without effect after this time was lost
 NO_LEASE: Final = 0
 RENEWED: Final = Struct("<QI")  # log index and number of the leases granted or renewed there; their ids (i64) follow
 DEADLINES_SPARE: Final = 1_000  # stale heap entries allowed in addition to one for each lease
 RENEWALS_KEPT: Final = 50_000  # ids written to records before they are replaced, in addition to four for each lease
 EXPIRIES_A_SECOND_MAX: Final = 750  # after an election: 3/4 of the rate of proposals; the rest is for other leases
-CHECKPOINT_SECONDS: Final = 300  # etcd's interval; shorter leases end or are renewed before a checkpoint matters
+CHECKPOINT_S: Final = 300  # etcd's interval; shorter leases end or are renewed before a checkpoint matters
 CHECKPOINT_TTL_MAX: Final = (1 << 32) - 1  # the most a checkpoint can hold; longer leases restart their time
 
 
@@ -228,7 +228,7 @@ class Lessor:
         """Whether `overdue` may return anything."""
         if self._deadlines and self._deadlines[0][0] <= now:
             return True
-        return any(now - proposed >= EXPIRE_RETRY_SECONDS for proposed in islice(self._expiring.values(), 1))
+        return any(now - proposed >= EXPIRE_RETRY_S for proposed in islice(self._expiring.values(), 1))
 
     def overdue(self, now: float, most: int) -> list[Lease]:
         """Up to `most` leases that the leader has to propose to expire. Proposals without effect are repeated after a
@@ -236,7 +236,7 @@ class Lessor:
         """
         due: list[Lease] = []
         for lease_id, proposed in self._expiring.items():
-            if now - proposed < EXPIRE_RETRY_SECONDS or len(due) == most:
+            if now - proposed < EXPIRE_RETRY_S or len(due) == most:
                 break
             due.append(self.leases[lease_id])
         deadlines = self._deadlines
@@ -273,24 +273,21 @@ class Lessor:
                 Each call checks up to `most` leases. A round over all leases starts every five minutes.
         """
         if not self._round and now >= self._next_round:
-            self._next_round = now + CHECKPOINT_SECONDS
+            self._next_round = now + CHECKPOINT_S
             self._round = list(self.leases)
         due: list[tuple[int, int, int]] = []
         for _ in range(min(most, len(self._round))):
             lease = self.leases.get(self._round.pop())
-            if lease is None or lease.granted_ttl <= CHECKPOINT_SECONDS:
+            if lease is None or lease.granted_ttl <= CHECKPOINT_S:
                 continue
             remaining_ttl = ceil(lease.remaining(now))
-            if (
-                0 < remaining_ttl <= CHECKPOINT_TTL_MAX
-                and lease.remaining_ttl - remaining_ttl >= CHECKPOINT_SECONDS / 2
-            ):
+            if 0 < remaining_ttl <= CHECKPOINT_TTL_MAX and lease.remaining_ttl - remaining_ttl >= CHECKPOINT_S / 2:
                 due.append((lease.lease_id, lease.renewed_index, remaining_ttl))
         return due
 
     # --- writing -----------------------------------------------------------------------------------------------------
 
-    def take_renewals(self) -> tuple[bytes, bool]:
+    def drain_renewals(self) -> tuple[bytes, bool]:
         """The record of all grants and renewals since the last call, empty if there were none.
 
         The second value is true if the record covers all leases, so that all earlier records can be deleted.

@@ -18,8 +18,8 @@ from quorate.storage.db.database import Database
 from quorate.storage.db.schema import DamagedDatabase, opened, sealed
 from quorate.storage.machine import lineage
 from quorate.storage.machine.alarms import Alarms, Space
+from quorate.storage.machine.authorizer import Authorizer
 from quorate.storage.machine.headers import Headers
-from quorate.storage.machine.judge import Judge
 from quorate.storage.machine.lessor import Lessor
 from quorate.storage.machine.lineage import StoredLineage
 from quorate.storage.mvcc.hashkv import Hashes
@@ -59,7 +59,7 @@ class State:
         self.headers = Headers()
         self.headers.reach_term(self.database.marks.applied_term)
         self.hashes = Hashes(path)
-        self.judge = Judge(self.auth, self.lessor)
+        self.authorizer = Authorizer(self.auth, self.lessor)
         self.space = Space(quota_bytes, self.database, self.alarms, self.headers)
 
     @classmethod
@@ -127,7 +127,7 @@ class State:
                     row = (lease_id, lease.granted_ttl, lease.remaining_ttl)
                     later("INSERT OR REPLACE INTO lease VALUES (?, ?, ?, ?)", *sealed(row))
             lessor.dirty_leases = set()
-        renewals, is_all = lessor.take_renewals()
+        renewals, is_all = lessor.drain_renewals()
         if is_all:
             later("DELETE FROM renewal WHERE id != ?", lineage.ROW_ID)
         if renewals:

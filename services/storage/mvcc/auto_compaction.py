@@ -13,10 +13,10 @@ from typing import Final, Protocol
 
 from quorate.node.settings.go_values import duration_ns
 
-HOUR_SECONDS: Final = 3600.0
+HOUR_S: Final = 3600.0
 SAMPLES_PER_INTERVAL: Final = 10
 FIRST_REVISION: Final = 1  # of an empty store
-LOOK_SECONDS: Final = 300.0  # in mode `revision`
+CHECK_S: Final = 300.0  # in mode `revision`
 
 
 class Policy(Protocol):
@@ -39,7 +39,7 @@ class Periodic:
 
     def __init__(self, retention_seconds: float, now: float) -> None:
         self._retention = retention_seconds
-        self._interval = min(retention_seconds, HOUR_SECONDS)
+        self._interval = min(retention_seconds, HOUR_S)
         self._samples: deque[tuple[float, int]] = deque()  # (second, revision); the first may predate the retention
         self._next_sample = now
         self._not_before = now
@@ -65,12 +65,12 @@ class Revisions:
 
     def __init__(self, retention: int, now: float) -> None:
         self._retention = retention
-        self._next_look = now + LOOK_SECONDS
+        self._next_check = now + CHECK_S
 
     def due(self, now: float, revision: int, compact_revision: int, is_leader: bool) -> int:
-        if now < self._next_look:
+        if now < self._next_check:
             return 0
-        self._next_look = now + LOOK_SECONDS
+        self._next_check = now + CHECK_S
         target = revision - self._retention
         return target if is_leader and target > max(0, compact_revision) else 0
 
@@ -81,5 +81,5 @@ def policy(mode: str, retention: str, now: float) -> Policy:
     """
     if mode == "revision":
         return Revisions(int(retention), now) if int(retention) else Never()
-    seconds = int(retention) * HOUR_SECONDS if retention.isdigit() else duration_ns(retention) / 1e9
+    seconds = int(retention) * HOUR_S if retention.isdigit() else duration_ns(retention) / 1e9
     return Periodic(seconds, now) if seconds else Never()

@@ -22,14 +22,14 @@ from typing import Final
 from quorate.node import logs
 from quorate.node.buckets import Buckets
 from quorate.storage.db.schema import PAGE_BYTES
-from quorate.storage.db.upkeep import SLICE_SECONDS, Rest, next_size
+from quorate.storage.db.upkeep import SLICE_S, Rest, next_size
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT, main_revision
 
 log = logs.named()
 
-SLICE_RECORDS: Final = 400  # a slice ends here or after SLICE_SECONDS
+SLICE_RECORDS: Final = 400  # a slice ends here or after SLICE_S
 STEP_RECORDS: Final = 50  # between two checks of the clock
 GATHERED_MAX: Final = 200_000  # records collected before deleting starts, at about 40 bytes each
 SORTED_RECORDS: Final = 2000  # sorted at once; sorting all of them would delay a put by tens of milliseconds
@@ -108,7 +108,7 @@ class Compaction:
         if self._commits != database.commits:
             self._commits = database.commits
             self._uncommitted = 0
-        end = started + SLICE_SECONDS
+        end = started + SLICE_S
         left = records_max
         while left > 0 and self._target >= 0:
             left -= self._step(min(left, STEP_RECORDS))

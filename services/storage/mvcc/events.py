@@ -47,26 +47,26 @@ class History:
     committed.
     """
 
-    def __init__(self, store: Store, question: HistoryRead) -> None:
-        self.revision = max(0, question.first_revision)  # compaction must not go beyond this revision
-        self._question = question
+    def __init__(self, store: Store, request: HistoryRead) -> None:
+        self.revision = max(0, request.first_revision)  # compaction must not go beyond this revision
+        self._request = request
         self._path = store.database.path
         self._compact_revision = store.compact_revision
-        self._last = min(question.last_revision, store.revision)
-        self._newest = _newest_records(store, question.key, question.range_end)
+        self._last = min(request.last_revision, store.revision)
+        self._newest = _newest_records(store, request.key, request.range_end)
 
     def read(self) -> bytes:
         """The body of HISTORY."""
-        question = self._question
-        first = question.first_revision
+        request = self._request
+        first = request.first_revision
         if first < self._compact_revision:
-            return pack_history_compacted(question.request_id, self._compact_revision)
+            return pack_history_compacted(request.request_id, self._compact_revision)
         if first > self._last:
-            return pack_history(question.request_id, self._last, [])
+            return pack_history(request.request_id, self._last, [])
         connection = schema.open_reader(self._path)
         try:
             rows, complete = self._rows(connection)
-            return pack_history(question.request_id, complete, _events(connection, rows, question, self._kept_from))
+            return pack_history(request.request_id, complete, _events(connection, rows, request, self._kept_from))
         finally:
             connection.close()
 
@@ -77,31 +77,31 @@ class History:
 
     def _rows(self, connection: sqlite3.Connection) -> tuple[list[Row], int]:
         """The matching rows, and the revision up to which they are complete."""
-        question = self._question
+        request = self._request
         if self._newest is not None:
-            low, high = question.first_revision << MAIN_SHIFT, self._last + 1 << MAIN_SHIFT
+            low, high = request.first_revision << MAIN_SHIFT, self._last + 1 << MAIN_SHIFT
             records = _walked(connection, self._newest, low)
             if records is not None:
                 wanted = sorted(record for record in records if record < high)
-                rows, cut = _whole_revisions(_read_rows(connection, wanted), question)
+                rows, cut = _whole_revisions(_read_rows(connection, wanted), request)
                 return rows, cut or self._last
         return self._scan(connection)
 
     def _scan(self, connection: sqlite3.Connection) -> tuple[list[Row], int]:
-        question = self._question
-        statement, keys = _SCAN, [question.key]
-        if not question.range_end:
+        request = self._request
+        statement, keys = _SCAN, [request.key]
+        if not request.range_end:
             statement += " AND key = ?"
         else:
             statement += " AND key >= ?"
-            if question.range_end != OPEN_END:
+            if request.range_end != OPEN_END:
                 statement += " AND key < ?"
-                keys.append(question.range_end)
-        start = question.first_revision
+                keys.append(request.range_end)
+        start = request.first_revision
         for _ in range(SCAN_WINDOWS_MAX):
             end = min(start + SCAN_REVISIONS, self._last + 1)
             found = connection.execute(f"{statement} ORDER BY id", (start << MAIN_SHIFT, end << MAIN_SHIFT, *keys))
-            rows, cut = _whole_revisions(checked(found), question)
+            rows, cut = _whole_revisions(checked(found), request)
             found.close()
             if rows or end > self._last:
                 return rows, cut or end - 1
@@ -140,13 +140,13 @@ def _read_rows(connection: sqlite3.Connection, records: list[int]) -> Iterator[R
         yield from checked(sorted(found))
 
 
-def _whole_revisions(rows: Iterable[Row], question: HistoryRead) -> tuple[list[Row], int]:
+def _whole_revisions(rows: Iterable[Row], request: HistoryRead) -> tuple[list[Row], int]:
     """The first rows within the request's limits, and the revision after which they were cut (0 if they were not)."""
     taken: list[Row] = []
     main = revisions = size = 0
     for row in rows:
         if row[0] >> MAIN_SHIFT != main:
-            if revisions == question.revisions_max or size > question.bytes_max:
+            if revisions == request.revisions_max or size > request.bytes_max:
                 return taken, main
             main = row[0] >> MAIN_SHIFT
             revisions += 1
@@ -155,10 +155,10 @@ def _whole_revisions(rows: Iterable[Row], question: HistoryRead) -> tuple[list[R
     return taken, 0
 
 
-def _events(connection: sqlite3.Connection, rows: list[Row], question: HistoryRead, kept_from: int) -> list[bytes]:
+def _events(connection: sqlite3.Connection, rows: list[Row], request: HistoryRead, kept_from: int) -> list[bytes]:
     before: dict[int, bytes] = {}
     shown = [0] * len(rows)
-    if question.with_previous:
+    if request.with_previous:
         shown = [replaced(rows, position) for position in range(len(rows))]
         wanted = (record for row, record in zip(rows, shown, strict=True) if record and row[0] >= kept_from)
         while piece := list(islice(wanted, 1000)):

@@ -1,6 +1,6 @@
 """The key index: the newest record of every key, and the keys in order with exact counts.
 
-It answers every question about the current keys without the database. A key is *live* while its newest record is a put.
+It answers every request about the current keys without the database. A key is *live* while its newest record is a put.
 It is *dead* while its newest record is a tombstone that compaction has not deleted yet.
 """
 

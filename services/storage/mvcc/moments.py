@@ -51,7 +51,7 @@ class Moments:
     def __init__(self, database: Database) -> None:
         self._database = database
         self._new: list[Moment] = []  # not committed yet
-        self._handed = 0  # number of them that the next transaction has already
+        self._persisted = 0  # number of them that the next transaction has already
         self._stored = lookup(database.connection)
         self._last = self._stored(REVISION_MAX)
         self._noted: tuple[int, str, int] | None = None  # the last arguments of `note`
@@ -87,17 +87,17 @@ class Moments:
 
     def persist(self) -> None:
         """Add the new rows to the next transaction."""
-        for moment in self._new[self._handed :]:
+        for moment in self._new[self._persisted :]:
             self._database.later(_INSERT, *sealed(tuple(moment)))
             self._database.note_written(ROW_BYTES + len(moment.user))
-        self._handed = len(self._new)
+        self._persisted = len(self._new)
 
     def committed(self) -> None:
         """The transaction was committed."""
         if self._new:
             self._stored = lookup(self._database.connection)  # the table may be new
         self._new = []
-        self._handed = 0
+        self._persisted = 0
 
     def forget(self, records: Iterable[int]) -> None:
         """Delete the rows that cover no record any more, after the deletion of these records, in order of their ids.
@@ -118,7 +118,7 @@ class Moments:
             end = following << MAIN_SHIFT
             covered = (moment.revision << MAIN_SHIFT, end)
             if not self._database.connection.execute(_COVERS, covered).fetchone():
-                if moment in self._new[self._handed :]:
+                if moment in self._new[self._persisted :]:
                     self._new.remove(moment)
                 elif moment.revision:
                     doomed.append((moment.revision,))

@@ -39,7 +39,7 @@ class Flow:
 
     @property
     def can_advance(self) -> bool:
-        """Whether `take` has enough for a part, or everything was taken."""
+        """Whether `pop_part` has enough for a part, or everything was taken."""
         return self.is_complete or (self.size >= PART_BYTES and bool(self._parts))
 
     @property
@@ -47,10 +47,10 @@ class Flow:
         """Whether everything was added and taken."""
         return self.is_complete and not self._parts
 
-    def take(self) -> list[bytes]:
+    def pop_part(self) -> list[bytes]:
         """Remove the bytes of the next part."""
         parts = self._parts
-        taken: list[bytes] = []
+        pieces: list[bytes] = []
         size = 0
         while parts and size < PART_BYTES:
             part = parts[0]
@@ -63,9 +63,9 @@ class Flow:
                     parts.popleft()
                     self._position = 0
                 part = part[start : start + PART_BYTES]
-            taken.append(part)
+            pieces.append(part)
             size += len(part)
-        return taken
+        return pieces
 
     def result(self) -> list[bytes]:
         """The complete answer as a result, in parts."""

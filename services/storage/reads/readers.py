@@ -31,7 +31,7 @@ class Readers:
     """
 
     def __init__(self, wake: Callable[[], None]) -> None:
-        self.image_seconds = Buckets(0.01, 2, 17)
+        self.snapshot_seconds = Buckets(0.01, 2, 17)
         self.range_seconds = range_buckets()
         self._wake = wake
         self._pool = system.thread_pool(READER_THREADS, "reader")
@@ -114,7 +114,7 @@ class Readers:
             if isinstance(work, KeyScan):
                 work.remember()
 
-    def without_room(self) -> None:
+    def on_disk_full(self) -> None:
         """Refuse the queued reads that can be refused: the changes applied before them cannot be written."""
         if self._naming is not None:
             self._waiting.appendleft(self._naming)
@@ -137,7 +137,7 @@ class Readers:
     def _start(self, deliver: Deliver, work: Work, refuse: Refuse | None, commit: Callable[[], bool]) -> None:
         if not commit():
             (self._tasks if isinstance(work, Task) else self._waiting).appendleft((deliver, work, refuse))
-            self.without_room()
+            self.on_disk_full()
             return
         future: Future[Any]
         if isinstance(work, Scan) and work.can_flow:

@@ -9,7 +9,7 @@ from quorate.wire.v2 import NOTHING, Ecode, Event, V2Error, Wait
 
 EVENTS_MAX: Final = 1000  # etcd's
 BYTES_MAX: Final = 64 * 1024 * 1024  # of the events; etcd has no such limit and may need gigabytes
-HOLD_SECONDS: Final = 30.0  # then the api worker is asked whether its client still waits
+HOLD_S: Final = 30.0  # then the api worker is asked whether its client still waits
 
 Place = TypeVar("Place")  # where the answer goes
 
@@ -95,10 +95,10 @@ class Waits(Generic[Place]):
         return len(self._ends)
 
     def add(self, place: Place, wait: Wait) -> None:
-        """Let a client wait. The same question may come again, and then replaces the first one."""
+        """Let a client wait. The same request may come again, and then replaces the first one."""
         self._drop(place)
         self._waits.setdefault(wait.path, {})[place] = wait
-        self._ends[place] = (self._now + HOLD_SECONDS, wait.path)
+        self._ends[place] = (self._now + HOLD_S, wait.path)
 
     def has(self, path: bytes) -> bool:
         """Whether a client waits for this path."""
@@ -113,17 +113,17 @@ class Waits(Generic[Place]):
         if change.is_refresh or not self._waits:
             return
         for path in removed:
-            self._tell_at(path, change)
-        self._tell_at(change.path, change)
+            self._notify_at(path, change)
+        self._notify_at(change.path, change)
         end = change.path.rfind(b"/")
         while end > 0:
             directory = change.path[:end]
             if directory in self._waits and not is_hidden(directory, change.path):
-                self._tell_at(directory, change, recursive_only=True)
+                self._notify_at(directory, change, recursive_only=True)
             end = change.path.rfind(b"/", 0, end)
 
     def ready(self, now: float) -> list[tuple[Place, Event]]:
-        """The answers that are ready. Those who have waited for HOLD_SECONDS learn that there was nothing."""
+        """The answers that are ready. Those who have waited for HOLD_S learn that there was nothing."""
         self._now = now
         while self._ends:
             place, (ends_at, _) = next(iter(self._ends.items()))
@@ -134,7 +134,7 @@ class Waits(Generic[Place]):
         ready, self._ready = self._ready, []
         return ready
 
-    def _tell_at(self, path: bytes, change: Change, recursive_only: bool = False) -> None:
+    def _notify_at(self, path: bytes, change: Change, recursive_only: bool = False) -> None:
         for place, wait in list(self._waits.get(path, {}).items()):
             if change.etcd_index >= wait.since_index and (wait.recursive or not recursive_only):
                 self._drop(place)

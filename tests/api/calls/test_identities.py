@@ -11,7 +11,7 @@ from quorate.api.calls.dispatch import Context
 from quorate.api.calls.identities import Callers
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
-from quorate.wire.identity import UNJUDGED, Caller
+from quorate.wire.identity import UNCHECKED, Caller
 from quorate.wire.messages import Kind, Op
 from tests.api.worker import Worker, failure, get, put, run, worker
 
@@ -124,7 +124,7 @@ def test_tokens_are_ignored_while_auth_is_off() -> None:
     async def scenario() -> None:
         async with worker() as door, door.channel() as channel:
             await put(channel, b"k", b"v", metadata=(("token", "nonsense"),))
-            assert [UNJUDGED] == door.fake.identities
+            assert [UNCHECKED] == door.fake.identities
 
     run(scenario)
 

@@ -8,7 +8,7 @@ import pytest
 from quorate.api.v3rpc import lease_commands
 from quorate.api.v3rpc.lease_commands import ANY_CALLER
 from quorate.wire import errors
-from quorate.wire.identity import UNJUDGED, Caller
+from quorate.wire.identity import UNCHECKED, Caller
 from quorate.wire.messages import COMMANDS_MAX, Op, commands_of
 from tests.api.worker import run, worker
 
@@ -19,7 +19,7 @@ NOT_FOUND = (errors.LEASE_NOT_FOUND, b"")
 DONE = (None, b"response")
 
 
-@pytest.mark.parametrize("identity", [b"", UNJUDGED, Caller("root", 5).pack()])
+@pytest.mark.parametrize("identity", [b"", UNCHECKED, Caller("root", 5).pack()])
 def test_root_and_callers_without_a_name_send_one_command(identity: bytes) -> None:
     assert (identity,) == lease_commands.identities(Op.LEASE_REVOKE, identity)
 

@@ -152,7 +152,9 @@ def test_the_first_use_of_a_feature_raises_the_level_of_all_members_for_good() -
 
 
 async def written_beyond_the_log(whole: Cluster, member: Node) -> list[bytes]:
-    """Write until the log has dropped its first entries, so that a new member needs an image. Returns the commands."""
+    """Write until the log has dropped its first entries, so that a new member needs a snapshot. Returns the
+    commands.
+    """
     await whole.led()
     commands: list[bytes] = []
     for _ in range(40):
@@ -181,7 +183,7 @@ def test_a_member_that_joins_late_gets_a_snapshot() -> None:
 
 
 @pytest.mark.parametrize("lag", [1, 3])
-def test_changes_of_the_membership_behind_an_image_do_not_delay_it(lag: int) -> None:
+def test_changes_of_the_membership_behind_a_snapshot_do_not_delay_it(lag: int) -> None:
     async def scenario() -> None:
         async with cluster(["a"]) as whole:
             first = whole.nodes["a"]

@@ -39,7 +39,7 @@ def test_a_member_without_work_is_fit() -> None:
 
 
 def test_a_log_without_space_is_reported_at_once() -> None:
-    assert complaint_after(1, replace(WELL, has_room=False)) == "the log's disk is full or fails"
+    assert complaint_after(1, replace(WELL, has_space=False)) == "the log's disk is full or fails"
 
 
 def test_stalled_storage_with_waiting_clients_is_reported_after_a_timeout() -> None:

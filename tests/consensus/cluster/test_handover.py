@@ -109,7 +109,7 @@ def test_a_leader_hands_over_only_to_a_member_that_is_better_off(complaint: Comp
     is_better = {
         "well": True,
         "well but behind": complaint not in (Complaint.LAGS, Complaint.ENDLESS),
-        "an older version": complaint in (Complaint.NO_ROOM, Complaint.STILL),
+        "an older version": complaint in (Complaint.NO_SPACE, Complaint.STILL),
     }.get(answer, False)
     assert leader.transfers == [2] * is_better
 

@@ -24,7 +24,7 @@ from quorate.consensus.members.membership import (
 from quorate.consensus.members.rules import Rules, check_add
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
-from quorate.consensus.start.new_cluster import go_alone
+from quorate.consensus.start.new_cluster import force_new_cluster
 from quorate.wire.errors import CallFailed
 from tests.consensus.start.test_new_cluster import begin
 
@@ -116,7 +116,7 @@ def test_force_new_cluster_removes_all_other_members(tmp_path: Path, case: int, 
         first.wal.append([Entry(1, 2, EntryKind.CONF, encode(conf, pack_newcomer(late)))], HardState(2, 0, 0))
     first.wal.close()
     start = begin(tmp_path)
-    go_alone(start, 7)
+    force_new_cluster(start, 7)
     start.wal.close()
     again = begin(tmp_path)
     now = known_membership(again.meta.membership, again.wal.recovered, again.wal.last_index)

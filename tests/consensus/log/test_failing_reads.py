@@ -62,10 +62,10 @@ def test_a_segment_that_cannot_be_created_reports_the_systems_error(
             raise OSError(errno.EROFS, "Read-only file system")
 
         patched.setattr(os, "posix_fallocate", refuse)
-        wal.has_room()
+        wal.has_space()
         wal._store.close()
-        assert wal.lacks_room_because is None
+        assert wal.no_space_error is None
         with pytest.raises(OSError, match="Read-only file system"):
             fill(wal)
-        assert wal.has_room()
+        assert wal.has_space()
     wal.abandon()

@@ -14,7 +14,7 @@ from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.members.membership import Member
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState, Heartbeat
-from quorate.consensus.recovery.lost_log import Help
+from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.recovery.replacement import Claim, Grant
 from quorate.consensus.start import bootstrap
 from quorate.node.process.lifecycle import OperatorError
@@ -63,7 +63,7 @@ def test_a_new_id_removes_the_mark_with_the_old_log(tmp_path: Path) -> None:
         claims.append(claim)
         return Grant(claim.cluster_id, 12, True, (Member(12, ("http://localhost:2380",), is_learner=True),))
 
-    start = bootstrap.start(config, nobody, SEGMENT_BYTES, Help(ask))
+    start = bootstrap.start(config, nobody, SEGMENT_BYTES, Hooks(ask))
     assert (start.meta.member_id, len(claims)) == (12, 1)
     assert not (config.wal_path / MARK).exists()
     assert list(config.wal_path.glob(f"quarantine/*/{MARK}"))

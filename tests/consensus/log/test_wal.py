@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from quorate.consensus.log.segments import DirectoryInUse, segment_paths
-from quorate.consensus.log.space import Room
+from quorate.consensus.log.space import LogSpace
 from quorate.consensus.log.wal import NoSpace, Wal
 from quorate.consensus.log.wal_format import HEADER_BYTES, DamagedLog
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
@@ -423,14 +423,14 @@ def test_a_full_disk_rejects_entries_but_not_votes(tmp_path: Path, monkeypatch: 
     assert index > 3
     wal._store.prepare()
     wal._store.close()  # waits for the attempt in the background
-    assert not wal.has_room()
+    assert not wal.has_space()
     for _ in range(500):  # always succeeds, because space for them is reserved
         wal.append([], HardState(2, 5, 0))
     wal._store.close()
     monkeypatch.undo()
     wal._store.prepare()
     wal._store.close()
-    assert wal.has_room()
+    assert wal.has_space()
     wal.append(entries(index + 1, index + 1), HardState(2, 5, 0))
     crash(wal)
     wal = recover(tmp_path)
@@ -441,35 +441,35 @@ def test_a_full_disk_rejects_entries_but_not_votes(tmp_path: Path, monkeypatch: 
 def test_a_full_disk_is_noticed_with_the_next_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Small segments would be full before the next tick."""
     wal = create(tmp_path)
-    room = Room(wal)
+    room = LogSpace(wal)
     monkeypatch.setattr(os, "posix_fallocate", full)
     wal._store.prepare()
     wal._store.close()
-    assert room.takes(1 << 30)
+    assert room.reserve(1 << 30)
     wal.append(entries(1, 1), HardState(1, 9, 0))
     room.written()
-    assert not room.takes(1 << 30)
+    assert not room.reserve(1 << 30)
     crash(wal)
 
 
 def test_a_rejected_entry_ends_the_acceptance_of_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A leader that takes only small entries would keep the lead, and large requests would wait until they time out."""
     wal = create(tmp_path)
-    room = Room(wal)
+    room = LogSpace(wal)
     with monkeypatch.context() as patched:
         patched.setattr(os, "posix_fallocate", full)
         wal._store.prepare()
         wal._store.close()
         room.refresh(0.0)
-        assert room.has_room
-        assert not room.takes(SEGMENT_BYTES)
+        assert room.has_space
+        assert not room.reserve(SEGMENT_BYTES)
         room.refresh(0.1)
         wal._store.close()
-        assert not room.has_room
+        assert not room.has_space
     wal._store.prepare()
     wal._store.close()
     room.refresh(0.2)
-    assert room.has_room
+    assert room.has_space
     crash(wal)
 
 

@@ -98,7 +98,7 @@ def test_metrics_have_etcds_names(tmp_path: Path) -> None:
                 await until(lambda: api.channel.opened and len(storage.kinds) >= 3)
                 promote = rpc.MemberPromoteRequest(ID=driver.member_id).SerializeToString()
                 calls.perform(ClusterOp.MEMBER_PROMOTE, promote, lambda _outcome: None)
-                api.ask_stats()
+                api.request_metrics()
                 await until(lambda: api.stats)
             assert (1).to_bytes(8, "little") == api.stats[0][:8]
             text = api.stats[0][8:].decode()
@@ -144,14 +144,14 @@ def test_a_full_disk_rejects_writes_until_it_has_space(tmp_path: Path) -> None:
                 for neighbour in (storage, api):
                     neighbour.attach(asyncio.get_running_loop())
                 await until(lambda: api.channel.opened and storage.starts)
-                has_room = driver.wal.has_room
-                driver.wal.has_room = lambda: False  # type: ignore[method-assign]
-                await until(lambda: not driver.room.has_room)
+                has_space = driver.wal.has_space
+                driver.wal.has_space = lambda: False  # type: ignore[method-assign]
+                await until(lambda: not driver.space.has_space)
                 chunk = api.propose(b"x")
                 await until(lambda: api.refusals)
                 assert [(chunk, errors.NO_SPACE.id)] == api.refusals
-                driver.wal.has_room = has_room  # type: ignore[method-assign]
-                await until(lambda: driver.room.has_room)
+                driver.wal.has_space = has_space  # type: ignore[method-assign]
+                await until(lambda: driver.space.has_space)
                 api.propose(b"y")
                 await until(lambda: storage.state)
 

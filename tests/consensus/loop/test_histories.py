@@ -12,10 +12,10 @@ from harness.fakes.neighbours import Applied as Command
 from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown
 from quorate.consensus.log.loss_mark import MARK
 from quorate.consensus.log.wal_format import DamagedLog
-from quorate.consensus.loop.storage_stream import Applied, Verdict, judge
+from quorate.consensus.loop.storage_stream import Applied, Verdict, compare_history
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
-from quorate.wire.messages import STORAGE_PLACE, Kind
+from quorate.wire.messages import STORAGE_POSITION, Kind
 from quorate.wire.sockets import Channel, Message
 from tests.consensus.local_member import member, run
 from tests.consensus.raft.cores import make_core
@@ -38,14 +38,14 @@ def test_the_term_of_the_last_applied_entry_decides(
     applied: tuple[int, int], verdict: Verdict, beside_a_new_log: Verdict
 ) -> None:
     core = make_core([1, 1, 2, 3], commit=3)
-    assert judge(core, Applied(*applied), False, None) is verdict
-    assert judge(core, Applied(*applied), True, None) is beside_a_new_log
+    assert compare_history(core, Applied(*applied), False, None) is verdict
+    assert compare_history(core, Applied(*applied), True, None) is beside_a_new_log
 
 
 def test_a_database_beyond_the_commit_index_is_of_another_history() -> None:
     core = make_core([1], commit=1)
-    assert judge(core, Applied(9, 1), True, 8) is Verdict.OTHER
-    assert judge(core, Applied(9, 1), True, 9) is Verdict.AHEAD
+    assert compare_history(core, Applied(9, 1), True, 8) is Verdict.OTHER
+    assert compare_history(core, Applied(9, 1), True, 9) is Verdict.AHEAD
 
 
 class PlacedStorage(FakeStorage):
@@ -57,7 +57,7 @@ class PlacedStorage(FakeStorage):
         super().__init__(run_directory, state, index)
 
     def hello(self) -> bytes:
-        return super().hello() + STORAGE_PLACE.pack(*self.place)
+        return super().hello() + STORAGE_POSITION.pack(*self.place)
 
     def take(self, channel: Channel, message: Message) -> None:
         if message[0] == Kind.DISOWN:

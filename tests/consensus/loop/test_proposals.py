@@ -218,7 +218,7 @@ def test_an_entry_that_the_next_leader_has_is_not_proposed_again(member: Member)
     assert member.proposals.waiting == 0
 
 
-def test_nothing_is_proposed_again_after_an_image(member: Member) -> None:
+def test_nothing_is_proposed_again_after_a_snapshot(member: Member) -> None:
     """It replaced entries that may have contained the chunk."""
     member.commit(1, 1)
     member.write(1)

@@ -30,12 +30,12 @@ class Member:
     def read(self, number: int, now: float = 0.0) -> int:
         """Request a read, and return the number of the request."""
         self.reads.add(self.worker.channel, chunk(number), now)
-        self.reads.ask(self.read_index)
+        self.reads.request(self.read_index)
         return self.asked[-1]
 
-    def released(self, handed_index: int, is_open: bool = True) -> list[int]:
+    def released(self, delivered_index: int, is_open: bool = True) -> list[int]:
         """The reads that storage has received so far."""
-        self.reads.release(handed_index, self.storage.channel, is_open)
+        self.reads.release(delivered_index, self.storage.channel, is_open)
         assert all(kind == Kind.READ for kind, _ in self.storage.sent)
         return [number for _, body in self.storage.sent for number in numbers(body)]
 
@@ -72,8 +72,8 @@ def test_an_answer_counts_once_and_only_for_its_request(member: Member) -> None:
 def test_reads_of_a_lost_leader_are_requested_again_first(member: Member) -> None:
     ctx = member.read(1)
     member.reads.add(member.worker.channel, chunk(2), 0.0)
-    member.reads.ask_again(ctx)
-    member.reads.ask(member.read_index)
+    member.reads.retry(ctx)
+    member.reads.request(member.read_index)
     assert len(set(member.asked)) == 2
     member.reads.confirm(ctx, 1)
     assert member.released(1) == []
@@ -85,7 +85,7 @@ def test_reads_wait_for_a_leader(member: Member) -> None:
     member.refusal = Refusal.NO_LEADER
     member.read(1)
     member.refusal = None
-    member.reads.ask(member.read_index)
+    member.reads.request(member.read_index)
     member.reads.confirm(member.asked[-1], 1)
     assert member.released(1) == [1]
 
@@ -95,7 +95,7 @@ def test_an_overloaded_leader_rejects_all_reads_of_the_request(member: Member) -
     member.read(1)
     assert member.worker.refused() == [(1, errors.TOO_MANY_REQUESTS.id)]
     member.refusal = None
-    member.reads.ask(member.read_index)
+    member.reads.request(member.read_index)
     assert len(member.asked) == 1
 
 
@@ -128,7 +128,7 @@ def test_only_expired_reads_are_rejected(member: Member) -> None:
     member.reads.expire(TIMEOUT_S + 1)
     assert member.worker.refused() == [(1, LATE)]
     member.refusal = None
-    member.reads.ask(member.read_index)
+    member.reads.request(member.read_index)
     member.reads.confirm(member.asked[-1], 1)
     assert member.released(1) == [2]
 
@@ -136,7 +136,7 @@ def test_only_expired_reads_are_rejected(member: Member) -> None:
 def test_an_internal_read_calls_back_after_all_earlier_entries(member: Member) -> None:
     called: list[str] = []
     member.reads.when_current(lambda: called.append("now"), 0.0)
-    member.reads.ask(member.read_index)
+    member.reads.request(member.read_index)
     member.reads.confirm(member.asked[-1], 7)
     member.released(6)
     assert called == []

@@ -65,13 +65,13 @@ def test_a_live_follower_holds_the_entries_that_it_lacks(leader: Leader) -> None
     assert 80 < leader.first_index_after_a_look() <= 101
 
 
-def test_the_log_behind_an_image_is_held_for_a_silent_member_too(leader: Leader) -> None:
+def test_the_log_behind_a_snapshot_is_held_for_a_silent_member_too(leader: Leader) -> None:
     leader.follower.is_active = False
     leader.held_index = 100
     assert 80 < leader.first_index_after_a_look() <= 101
 
 
-def test_the_log_held_for_an_image_is_limited(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_log_held_for_a_snapshot_is_limited(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
     """A member that never finishes must not fill the disk."""
     leader.follower.is_active = False
     leader.held_index = 100
@@ -84,8 +84,10 @@ def test_the_log_held_for_an_image_is_limited(leader: Leader, monkeypatch: pytes
     assert 290 < leader.first_index_after_a_look()
 
 
-def test_a_follower_with_an_image_may_hold_more_than_another(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
-    """If more is written during a transfer than may be kept for a follower, it would need one image after the other."""
+def test_a_follower_with_a_snapshot_may_hold_more_than_another(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If more is written during a transfer than may be kept for a follower, it would need one snapshot after the
+    other.
+    """
     leader.follower.match_index = 100
     monkeypatch.setattr(retention, "LOG_BYTES_MAX", 60 * 8000)
     leader.held_index = 100
@@ -96,7 +98,7 @@ def test_a_follower_with_an_image_may_hold_more_than_another(leader: Leader, mon
 
 def test_a_full_disk_holds_no_log_for_members(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
     leader.follower.match_index = leader.held_index = 100
-    monkeypatch.setattr(type(leader.wal), "lacks_room_because", OSError())
+    monkeypatch.setattr(type(leader.wal), "no_space_error", OSError())
     assert 160 < leader.first_index_after_a_look() <= 181
 
 

@@ -129,7 +129,7 @@ def test_the_membership_at_an_index_beyond_the_log_is_unknown(tmp_path: Path) ->
 
 
 def test_storage_ignores_a_snapshot_older_than_its_state(tmp_path: Path) -> None:
-    """A healing member keeps its database. The image of a leader whose storage lags may be older."""
+    """A healing member keeps its database. The snapshot of a leader whose storage lags may be older."""
 
     async def scenario() -> None:
         async with member(tmp_path, initial_cluster=TWO) as driver:
@@ -232,7 +232,7 @@ def test_a_read_without_an_answer_of_the_leader_is_rejected_in_time(tmp_path: Pa
                 await until(refused)
                 assert driver.core.leader_id != NOBODY
                 assert [(chunk, errors.TIMEOUT.id)] == api.refusals
-                assert not driver.reads._asked
+                assert not driver.reads._requested
 
     run(scenario())
 

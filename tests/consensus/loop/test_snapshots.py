@@ -19,7 +19,7 @@ from harness.deadlines import until
 from harness.fakes.neighbours import NoNetwork
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Replica, Times
-from quorate.consensus.loop.snapshots import IMAGE_LIFETIME_S, PIN_PATIENCE_S, RETRY_S, Pin, SnapshotSender
+from quorate.consensus.loop.snapshots import PIN_PATIENCE_S, RETRY_S, SNAPSHOT_LIFETIME_S, Pin, SnapshotSender
 from quorate.consensus.members.membership import KnownMembers, Member, Membership, pack_newcomer
 from quorate.consensus.peers import snapshot_transfer
 from quorate.consensus.peers.frames import (
@@ -55,7 +55,7 @@ def test_only_received_snapshots_up_to_the_applied_index_are_deleted(tmp_path: P
     assert {made, received_path(tmp_path, 10)} == set(tmp_path.iterdir())
 
 
-def test_a_new_image_at_the_same_index_is_kept_when_the_old_one_goes(
+def test_a_new_snapshot_at_the_same_index_is_kept_when_the_old_one_goes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario() -> None:
@@ -64,30 +64,30 @@ def test_a_new_image_at_the_same_index_is_kept_when_the_old_one_goes(
             await until(lambda: driver.seen_index >= 1)
             path = tmp_path / f"{1:016x}.image.db"
             path.write_bytes(b"image")
-            snapshots._image = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+            snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
             with monkeypatch.context() as patch:
                 patch.setattr(snapshots, "_stream", SimpleNamespace(incarnation=7))
-                snapshots._asked_of = 7  # storage writes another image under the same name
+                snapshots._requested_of = 7  # storage writes another snapshot under the same name
                 snapshots.tick(1e9)
-            snapshots.image_taken(1, 1, str(path))
+            snapshots.on_snapshot_ready(1, 1, str(path))
             assert path.read_bytes() == b"image"
             path.unlink()
-            snapshots.image_taken(1, 1, str(path))  # the file no longer exists: the image is requested again
+            snapshots.on_snapshot_ready(1, 1, str(path))  # the file no longer exists: the snapshot is requested again
             assert not driver.failure.done()
 
     run(scenario())
 
 
-def test_an_old_image_is_dropped_if_storage_ends_before_the_next_one(tmp_path: Path) -> None:
-    """Otherwise the old image and the log behind it would be kept for ever."""
+def test_an_old_snapshot_is_dropped_if_storage_ends_before_the_next_one(tmp_path: Path) -> None:
+    """Otherwise the old snapshot and the log behind it would be kept for ever."""
 
     async def scenario() -> None:
         async with member(tmp_path) as driver:
             snapshots = driver.snapshots
             path = tmp_path / f"{1:016x}.image.db"
             path.write_bytes(b"image")
-            snapshots._image = Snapshot(1, 1, path, driver.membership, 0.0, 5)
-            snapshots._asked_of = 7  # the name now belongs to another image
+            snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+            snapshots._requested_of = 7  # the name now belongs to another snapshot
             snapshots.tick(1e9)
             assert not path.exists()
             assert snapshots.held_index() is None
@@ -95,7 +95,7 @@ def test_an_old_image_is_dropped_if_storage_ends_before_the_next_one(tmp_path: P
     run(scenario())
 
 
-def test_an_image_requested_before_storage_connects_is_requested_again(
+def test_a_snapshot_requested_before_storage_connects_is_requested_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario() -> None:
@@ -111,22 +111,24 @@ def test_an_image_requested_before_storage_connects_is_requested_again(
     run(scenario())
 
 
-def test_an_image_older_than_the_members_log_is_not_sent_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The member would reject it and request it again, for as long as the image exists."""
+def test_a_snapshot_older_than_the_members_log_is_not_sent_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The member would reject it and request it again, for as long as the snapshot exists."""
 
     async def scenario() -> None:
         async with member(tmp_path) as driver:
             snapshots = driver.snapshots
-            snapshots._image = Snapshot(6, 1, tmp_path / "6.image.db", driver.membership, time.monotonic(), 5)
+            snapshots._snapshot = Snapshot(6, 1, tmp_path / "6.image.db", driver.membership, time.monotonic(), 5)
             sent: list[int] = []
             asked: list[bool] = []
             monkeypatch.setattr(snapshots, "_start_streams", lambda image: sent.append(image.index))
 
-            def take_image() -> bool:
+            def request_snapshot() -> bool:
                 asked.append(True)
                 return True
 
-            monkeypatch.setattr(driver.stream, "take_image", take_image)
+            monkeypatch.setattr(driver.stream, "request_snapshot", request_snapshot)
             snapshots.send(5, 6)
             assert ([6], []) == (sent, asked)
             snapshots.send(5, 7)
@@ -135,13 +137,13 @@ def test_an_image_older_than_the_members_log_is_not_sent_again(tmp_path: Path, m
     run(scenario())
 
 
-def test_the_log_behind_an_image_is_kept_until_the_member_has_caught_up(tmp_path: Path) -> None:
+def test_the_log_behind_a_snapshot_is_kept_until_the_member_has_caught_up(tmp_path: Path) -> None:
     follower = Progress(1)
     core = SimpleNamespace(
         progress=lambda: {5: follower}, last_index=20, first_index=1, term=1, term_at=lambda _index: 1, role=None
     )
     core.report_snapshot = lambda *_report: None
-    stream = SimpleNamespace(take_image=lambda: True, incarnation=1, durable_index=6)
+    stream = SimpleNamespace(request_snapshot=lambda: True, incarnation=1, durable_index=6)
     membership = Membership(7, 0, ConfState((9, 5)), {})
     replica: Any = Replica(9, 1, 0, core, KnownMembers(membership), NoNetwork(), Times(0.1, 1.0), lambda: None)
     loop: Any = SimpleNamespace(call_later=lambda *_call: None)
@@ -151,11 +153,11 @@ def test_the_log_behind_an_image_is_kept_until_the_member_has_caught_up(tmp_path
     held.append(snapshots.held_index())
     path = tmp_path / "8.image.db"
     path.write_bytes(b"image")
-    snapshots.image_taken(8, 1, str(path))
+    snapshots.on_snapshot_ready(8, 1, str(path))
     held.append(snapshots.held_index())
     snapshots._finished(5, 8, True)
     held.append(snapshots.held_index())
-    later = time.monotonic() + IMAGE_LIFETIME_S + 1.0
+    later = time.monotonic() + SNAPSHOT_LIFETIME_S + 1.0
     for follower.match_index in (12, 20):
         snapshots.tick(later)
         held.append(snapshots.held_index())
@@ -168,7 +170,7 @@ def image_of(driver: Driver, path: Path) -> Snapshot:
     return Snapshot(1, 1, path, driver.membership, 0.0, 5)
 
 
-def test_a_voter_needed_for_its_own_addition_gets_an_image(tmp_path: Path) -> None:
+def test_a_voter_needed_for_its_own_addition_gets_a_snapshot(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with member(tmp_path) as driver:
             await until(lambda: driver.core.role is RaftRole.LEADER and driver.core.commit_index > 0)
@@ -185,7 +187,7 @@ def test_a_voter_needed_for_its_own_addition_gets_an_image(tmp_path: Path) -> No
     run(scenario())
 
 
-def test_sending_an_image_to_an_unknown_member_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sending_a_snapshot_to_an_unknown_member_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         async with member(tmp_path) as driver:
             loop = asyncio.get_running_loop()
@@ -202,7 +204,7 @@ def test_sending_an_image_to_an_unknown_member_fails(tmp_path: Path, monkeypatch
 
 @dataclass
 class Frames:
-    """A stream with an image of two chunks."""
+    """A stream with a snapshot of two chunks."""
 
     pieces: tuple[bytes, bytes]
     membership: Any
@@ -228,7 +230,7 @@ class Frames:
 
 
 @pytest.mark.parametrize("name", ["fdatasync", "fsync"])
-def test_an_image_with_a_failed_disk_write_is_not_installed(
+def test_a_snapshot_with_a_failed_disk_write_is_not_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """The kernel reports a failed write only once. The last sync of the file succeeds all the same."""
@@ -252,7 +254,7 @@ def test_an_image_with_a_failed_disk_write_is_not_installed(
                 patch.setattr(snapshot_transfer, "SYNC_BYTES", 50)
                 patch.setattr(os, name, sync)
                 with pytest.raises(OSError, match=r"No such file|Input/output"):
-                    await asyncio.to_thread(snapshots._receive_image, cast("Any", frames), hello)
+                    await asyncio.to_thread(snapshots._receive_file, cast("Any", frames), hello)
             assert not failures
             assert not list(directory.iterdir())
             assert all(isinstance(message, SnapshotAck) and message.offset < 200 for message in frames.sent)

@@ -15,7 +15,7 @@ from quorate.consensus.members.membership import (
     Membership,
     Meta,
     cluster_id,
-    member_id,
+    derive_member_id,
     membership_from_json,
     membership_json,
     pack_attributes,
@@ -36,18 +36,18 @@ A, B, C, D = (Member(number, (f"http://10.0.0.{number}:2380",), f"m{number}") fo
 
 
 def test_the_default_single_member_has_etcds_ids() -> None:
-    number = member_id(["http://localhost:2380"], "etcd-cluster")
+    number = derive_member_id(["http://localhost:2380"], "etcd-cluster")
     assert 0x8E9E05C52164694D == number
     assert 0xCDF818194E3A8C32 == cluster_id([number])
 
 
 def test_ids_do_not_depend_on_order() -> None:
-    assert member_id(["http://a:1", "http://b:2"], "t") == member_id(["http://b:2", "http://a:1"], "t")
+    assert derive_member_id(["http://a:1", "http://b:2"], "t") == derive_member_id(["http://b:2", "http://a:1"], "t")
     assert cluster_id([1, 2, 3]) == cluster_id([3, 1, 2])
 
 
 def test_the_id_of_an_added_member_depends_on_the_time() -> None:
-    assert member_id(["http://a:1"], "", 1) != member_id(["http://a:1"], "", 2)
+    assert derive_member_id(["http://a:1"], "", 1) != derive_member_id(["http://a:1"], "", 2)
 
 
 def test_a_member_is_added_as_a_learner_promoted_and_removed_for_good() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.raft.log import RaftLog, take_bytes
+from quorate.consensus.raft.log import RaftLog, limit_bytes
 from quorate.consensus.raft.messages import Entry, EntryKind
 
 
@@ -29,7 +29,7 @@ class ListStorage:
 
     def entries(self, first: int, end: int, bytes_max: int) -> list[Entry]:
         assert first > self.base
-        return take_bytes(self.all[first - 1 : end - 1], bytes_max)
+        return limit_bytes(self.all[first - 1 : end - 1], bytes_max)
 
 
 TERMS = st.lists(st.integers(1, 5), min_size=1, max_size=12).map(sorted)

@@ -56,10 +56,10 @@ def test_a_deposed_leader_returns_its_own_pending_reads() -> None:
 def test_an_unanswered_read_request_is_repeated_with_a_new_number() -> None:
     requests = ReadRequests(first_ctx=100)
     requests.add(1)
-    assert requests.maybe_ask(1) == 101
+    assert requests.maybe_request(1) == 101
     for _ in range(3):
         requests.tick(patience_ticks=3)
-    assert requests.maybe_ask(1) == 102
+    assert requests.maybe_request(1) == 102
     assert requests.answer(101) == []
     assert requests.answer(102) == [1]
     assert requests.answer(102) == []
@@ -68,6 +68,6 @@ def test_an_unanswered_read_request_is_repeated_with_a_new_number() -> None:
 def test_a_change_of_leader_returns_all_pending_reads() -> None:
     requests = ReadRequests(0)
     requests.add(1)
-    requests.maybe_ask(1)
+    requests.maybe_request(1)
     requests.add(2)
     assert requests.reset() == [1, 2]

@@ -1,4 +1,4 @@
-"""When a lost database counts as rebuilt, from the log or from an image."""
+"""When a lost database counts as rebuilt, from the log or from a snapshot."""
 
 from __future__ import annotations
 

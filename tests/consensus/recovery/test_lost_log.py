@@ -13,7 +13,7 @@ from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.members.membership import Member
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import ConfState
-from quorate.consensus.recovery.lost_log import MARK, Help, Rejoining, heal
+from quorate.consensus.recovery.lost_log import MARK, Hooks, Rejoining, heal
 from quorate.consensus.recovery.replacement import Claim, Grant, refusal
 from quorate.node.settings.config import Config
 
@@ -102,7 +102,7 @@ def test_a_healing_member_asks_the_leader_that_another_member_names(tmp_path: Pa
         initial_cluster=f"n1={FOLLOWER},n3=http://10.0.0.3:2380",
     )
     config.wal_path.mkdir(parents=True)
-    heal(config, DamagedLog("1.wal", 0, "is damaged"), Help(ask), 1 << 20)
+    heal(config, DamagedLog("1.wal", 0, "is damaged"), Hooks(ask), 1 << 20)
     assert asked == [FOLLOWER, LEADER]
     meta = MetaFiles(config.wal_path).read()
     assert meta is not None

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from harness.suite.skips import PRIVILEGES
-from quorate.consensus.members.membership import Member, member_id
+from quorate.consensus.members.membership import Member, derive_member_id
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.bootstrap import Start
@@ -80,7 +80,7 @@ def test_founders_agree_on_their_ids(tmp_path: Path, count: int) -> None:
     seen = set()
     for name, url in urls.items():
         start = begin(tmp_path / name, name=name, initial_cluster=flag, initial_advertise_peer_urls=[url])
-        assert member_id([url], TOKEN) == start.meta.member_id == start.wal.member_id
+        assert derive_member_id([url], TOKEN) == start.meta.member_id == start.wal.member_id
         seen.add((start.meta.membership.cluster_id, start.meta.membership.conf))
         assert count == len(start.meta.membership.conf.voters)
         start.wal.abandon()

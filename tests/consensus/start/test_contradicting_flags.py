@@ -11,7 +11,7 @@ from harness.nodes.servers import ROOT
 from quorate.consensus.members.membership import Meta
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap, new_cluster
-from quorate.consensus.start.new_cluster import go_alone
+from quorate.consensus.start.new_cluster import force_new_cluster
 from quorate.ctl import quorateutl
 from quorate.node.launcher.preparation import prepare_data_directory
 from quorate.node.process.lifecycle import OperatorError
@@ -68,7 +68,7 @@ def test_restored_data_has_to_fit_the_flags(tmp_path: Path, restored, given, fir
 
 def test_the_last_member_of_a_cluster_starts_with_its_old_flags(tmp_path: Path) -> None:
     start = bootstrap.start(flags(tmp_path, "a", "a b c"), nobody, SEGMENT_BYTES)
-    go_alone(start, 1)
+    force_new_cluster(start, 1)
     start.wal.close()
     started(flags(tmp_path, "a", "a b c"))
 

@@ -12,7 +12,7 @@ from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardSta
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.bootstrap import Start
 from quorate.consensus.start.member_list import Known
-from quorate.consensus.start.new_cluster import go_alone
+from quorate.consensus.start.new_cluster import force_new_cluster
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 
@@ -43,7 +43,7 @@ def test_a_member_that_continues_alone_keeps_its_ids_and_its_log(tmp_path: Path)
     start.wal.append([Entry(i, 4, EntryKind.BATCH, b"x%d" % i) for i in range(1, 6)], HardState(5, 0, 2))
     start.wal.close()
     start = begin(tmp_path)
-    go_alone(start, 7)
+    force_new_cluster(start, 7)
     assert (6, HardState(12, own, 6)) == (start.wal.last_index, start.wal.hard_state)
     start.wal.close()
     again = begin(tmp_path)
@@ -52,7 +52,7 @@ def test_a_member_that_continues_alone_keeps_its_ids_and_its_log(tmp_path: Path)
     assert (cluster_id, ConfState(voters=(own,))) == (membership.cluster_id, membership.conf)
     assert [own] == list(membership.members)
     assert 2 == len(membership.removed)
-    go_alone(again, 7)
+    force_new_cluster(again, 7)
     assert 6 == again.wal.last_index
     again.wal.close()
 
@@ -64,5 +64,5 @@ def test_a_removed_member_cannot_continue_alone(tmp_path: Path) -> None:
     start.wal.append([entry], HardState(1, 0, 1))
     start.wal.recovered.append(entry)
     with pytest.raises(OperatorError, match="was removed from its cluster"):
-        go_alone(start, 7)
+        force_new_cluster(start, 7)
     start.wal.close()

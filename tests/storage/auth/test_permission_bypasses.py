@@ -118,7 +118,7 @@ def unnamed() -> Iterator[Attempt]:
         ("status", Op.STATUS, b""),
         ("the hash", Op.HASH, b""),
         ("the hash of the keys", Op.HASH_KV, b""),
-        ("a snapshot", Op.SNAPSHOT, b""),
+        ("a snapshot", Op.BACKUP, b""),
         ("a defragmentation", Op.DEFRAGMENT, b""),
         ("the members", Op.PERMISSION, bytes((Need.USER,))),
         ("a new member", Op.PERMISSION, bytes((Need.ADMIN,))),
@@ -130,14 +130,14 @@ def unnamed() -> Iterator[Attempt]:
         ("a compaction", Op.COMPACT, rpc_pb2.CompactionRequest(revision=1)),
     ):
         yield Attempt(UNNAMED, name, "", op, request, errors.USER_EMPTY)
-    for op in (Op.HASH, Op.HASH_KV, Op.SNAPSHOT, Op.DEFRAGMENT):
+    for op in (Op.HASH, Op.HASH_KV, Op.BACKUP, Op.DEFRAGMENT):
         yield Attempt(UNNAMED, f"{op.name.lower()} by one who is not root", "alice", op, b"")
     keys = rpc_pb2.LeaseTimeToLiveRequest(ID=ROOTS_LEASE, keys=True)
     yield Attempt(UNNAMED, "another's keys of a lease", "alice", Op.LEASE_TIME_TO_LIVE, keys)
 
 
 QUESTIONS = frozenset(
-    {Op.RANGE, Op.STATUS, Op.HASH, Op.HASH_KV, Op.SNAPSHOT, Op.DEFRAGMENT, Op.PERMISSION, Op.LEASE_LEASES}
+    {Op.RANGE, Op.STATUS, Op.HASH, Op.HASH_KV, Op.BACKUP, Op.DEFRAGMENT, Op.PERMISSION, Op.LEASE_LEASES}
     | {Op.LEASE_TIME_TO_LIVE}
 )
 

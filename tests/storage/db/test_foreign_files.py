@@ -27,7 +27,7 @@ INDEX = 7
 
 @pytest.fixture
 def image(tmp_path: Path) -> Path:
-    """An undamaged image with one key, which is attached to a lease."""
+    """An undamaged snapshot with one key, which is attached to a lease."""
     path = tmp_path / "image"
     pair = kv_pb2.KeyValue(key=b"a", value=b"1", create_revision=2, mod_revision=2, version=1, lease=9)
     users = Users(False, 1, [auth_pb2.User(name=b"root")], [])
@@ -83,7 +83,7 @@ def test_a_file_with_its_own_sql_is_rejected_before_that_runs(image: Path, state
     for reader in (backup.status_of, restoration.contents, restored, opened):
         with pytest.raises(DamagedDatabase, match="not described as they were"):
             reader(image)
-    with pytest.raises(snapshot.BadImage, match="not described as they were"):
+    with pytest.raises(snapshot.BadSnapshot, match="not described as they were"):
         snapshot.check(image, INDEX)
 
 

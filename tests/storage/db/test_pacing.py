@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.storage.db.upkeep import PAUSE_SHARE, SLICE_SECONDS, Rest, next_size
+from quorate.storage.db.upkeep import PAUSE_SHARE, SLICE_S, Rest, next_size
 from quorate.wire import system
 
 
 def test_the_next_slice_is_as_large_as_its_time_allows() -> None:
-    assert next_size(100, 4 * SLICE_SECONDS, 8, 128) == 25
-    assert next_size(20, SLICE_SECONDS / 10, 8, 128) == 40  # grows step by step
+    assert next_size(100, 4 * SLICE_S, 8, 128) == 25
+    assert next_size(20, SLICE_S / 10, 8, 128) == 40  # grows step by step
     assert next_size(20, 0.0, 8, 30) == 30
     assert next_size(20, 1.0, 8, 128) == 8
 

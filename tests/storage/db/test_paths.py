@@ -49,8 +49,8 @@ def test_all_parts_open_the_same_database_file(directory: Path, monkeypatch: pyt
         member.put(b"new")
         member.state.commit()
         monkeypatch.setattr(snapshot, "STILL_TRIES", 1)
-        assert 21 == restoration.contents(snapshot.take(member.state.database).path).live_keys
-    image = snapshot.take(member.state.database).path
+        assert 21 == restoration.contents(snapshot.create(member.state.database).path).live_keys
+    image = snapshot.create(member.state.database).path
     assert 21 == restoration.contents(image).live_keys
     member.close()
     snapshot.install(image, member.path)

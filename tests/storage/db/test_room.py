@@ -19,7 +19,7 @@ from quorate.storage.db.database import DiskFull
 from tests.storage.member import Member
 
 
-def without_room(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+def on_disk_full(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
     def refuse(*_: Any, **__: Any) -> None:
         raise OSError(number, os.strerror(number))
 
@@ -37,7 +37,7 @@ def test_an_error_of_a_full_disk_keeps_all_rows_pending(
         member = Member(tmp_path / "db")
         with monkeypatch.context() as patched:
             is_full = True
-            without_room(patched, number)
+            on_disk_full(patched, number)
             member.put(b"k", b"v")
             with pytest.raises(DiskFull):
                 member.state.commit()
@@ -58,7 +58,7 @@ def test_a_checkpoint_without_space_reports_nothing_as_durable(tmp_path: Path, m
         database = member.state.database
         with monkeypatch.context() as patched:
             is_full = True
-            without_room(patched, errno.EDQUOT)
+            on_disk_full(patched, errno.EDQUOT)
             database.start_checkpoint()
             database.wait_for_checkpoint()
             assert 0 == database.durable_index

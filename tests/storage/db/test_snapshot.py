@@ -1,4 +1,4 @@
-"""Images: made while the store continues, checked, and installed in place of another database."""
+"""Snapshots: made while the store continues, checked, and installed in place of another database."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from harness import deadlines
 from quorate.proto import rpc_pb2
 from quorate.storage.db import schema, snapshot
 from quorate.storage.db.schema import DamagedDatabase
-from quorate.storage.db.snapshot import BadImage
+from quorate.storage.db.snapshot import BadSnapshot
 from tests.storage.member import Member
 
 
@@ -25,17 +25,17 @@ def member(tmp_path: Path) -> Member:
     return made
 
 
-def test_an_image_has_all_committed_rows_and_its_index(member: Member) -> None:
+def test_a_snapshot_has_all_committed_rows_and_its_index(member: Member) -> None:
     member.put(b"pending", b"1")
-    image = snapshot.take(member.state.database)
+    image = snapshot.create(member.state.database)
     assert (300, 3) == (image.index, image.term)
     assert "000000000000012c.image.db" == image.path.name
     snapshot.check(image.path, 300)
     member.close()
 
 
-def test_an_installed_image_restores_the_state(member: Member, tmp_path: Path) -> None:
-    image = snapshot.take(member.state.database)
+def test_an_installed_snapshot_restores_the_state(member: Member, tmp_path: Path) -> None:
+    image = snapshot.create(member.state.database)
     other = Member(tmp_path / "other" / "db")
     other.put(b"of another life")
     other.state.commit()
@@ -50,10 +50,10 @@ def test_an_installed_image_restores_the_state(member: Member, tmp_path: Path) -
     other.close()
 
 
-def test_an_image_is_synced_before_it_replaces_the_database(
+def test_a_snapshot_is_synced_before_it_replaces_the_database(
     member: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    image = snapshot.take(member.state.database)
+    image = snapshot.create(member.state.database)
     database = tmp_path / "other" / "db"
     database.parent.mkdir()
     wal = database.with_name("db-wal")
@@ -77,51 +77,53 @@ def test_an_image_is_synced_before_it_replaces_the_database(
     member.close()
 
 
-def test_an_image_with_an_alarm_is_valid(member: Member) -> None:
+def test_a_snapshot_with_an_alarm_is_valid(member: Member) -> None:
     member.state.alarms.activate(5, rpc_pb2.NOSPACE)
     member.state.commit()
-    snapshot.check(snapshot.take(member.state.database).path, 300)  # raises if the image is damaged
+    snapshot.check(snapshot.create(member.state.database).path, 300)  # raises if the snapshot is damaged
     member.close()
 
 
-def test_only_the_last_image_is_kept(member: Member) -> None:
-    first = snapshot.take(member.state.database)
+def test_only_the_last_snapshot_is_kept(member: Member) -> None:
+    first = snapshot.create(member.state.database)
     member.put(b"a")
     member.state.commit()
-    second = snapshot.take(member.state.database)
+    second = snapshot.create(member.state.database)
     assert not first.path.exists()
     assert second.path.exists()
     member.close()
 
 
-def test_an_image_that_is_not_a_database_is_rejected(member: Member) -> None:
-    image = snapshot.take(member.state.database)
+def test_a_snapshot_that_is_not_a_database_is_rejected(member: Member) -> None:
+    image = snapshot.create(member.state.database)
     damaged = bytearray(image.path.read_bytes())
     damaged[: schema.PAGE_BYTES] = bytes(schema.PAGE_BYTES)
     image.path.write_bytes(damaged)
-    with pytest.raises(BadImage):
+    with pytest.raises(BadSnapshot):
         snapshot.check(image.path, 300)
     assert not image.path.exists()
     member.close()
 
 
-def test_an_image_can_be_taken_while_a_read_blocks_checkpoints(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot, "STILL_PAUSE_SECONDS", 0.0)
+def test_a_snapshot_can_be_taken_while_a_read_blocks_checkpoints(
+    member: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshot, "STILL_PAUSE_S", 0.0)
     reader = schema.open_reader(member.path)
     reader.execute("BEGIN")
     schema.marks(reader)
     member.put(b"later", b"1")
     member.state.commit()
-    image = snapshot.take(member.state.database)
+    image = snapshot.create(member.state.database)
     reader.close()
     assert 301 == image.index
     snapshot.check(image.path, 301)
     member.close()
 
 
-def test_an_image_of_another_index_is_refused(member: Member) -> None:
-    image = snapshot.take(member.state.database)
-    with pytest.raises(BadImage, match="stands at index 300, not at 299"):
+def test_a_snapshot_of_another_index_is_refused(member: Member) -> None:
+    image = snapshot.create(member.state.database)
+    with pytest.raises(BadSnapshot, match="stands at index 300, not at 299"):
         snapshot.check(image.path, 299)
     member.close()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.storage.machine.corruption import REPORT, SETTLE_SECONDS, Corruption, corrupt_members
+from quorate.storage.machine.corruption import REPORT, SETTLE_S, Corruption, corrupt_members
 
 
 @pytest.mark.parametrize(
@@ -36,8 +36,8 @@ def test_the_next_check_waits_for_the_end_of_this_one() -> None:
     corruption = Corruption(1, 0, False, 0)
     corruption.begun(5, 0)
     assert not corruption.is_due(5, -1, True)
-    assert (5, []) == corruption.verdict(SETTLE_SECONDS)
-    assert corruption.is_due(SETTLE_SECONDS, -1, True)
+    assert (5, []) == corruption.verdict(SETTLE_S)
+    assert corruption.is_due(SETTLE_S, -1, True)
 
 
 def test_one_check_follows_a_compaction() -> None:
@@ -61,5 +61,5 @@ def test_a_check_ends_when_no_more_reports_arrive() -> None:
         corruption.report(REPORT.pack(5, member_id, value), now)
         assert corruption.verdict(now + 1) is None
     corruption.report(REPORT.pack(4, 9, 9), 109)  # a report for another check
-    assert (5, [2]) == corruption.verdict(108 + SETTLE_SECONDS)
+    assert (5, [2]) == corruption.verdict(108 + SETTLE_S)
     assert corruption.verdict(200) is None

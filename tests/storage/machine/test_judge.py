@@ -10,7 +10,7 @@ import pytest
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
-from quorate.wire.identity import NODE, UNJUDGED, Caller, Need, TokenGrant
+from quorate.wire.identity import NODE, UNCHECKED, Caller, Need, TokenGrant
 from quorate.wire.messages import RESULT, STORAGE_WORKER, Op, Origin, chunks_of, pack_chunk, pack_command
 from quorate.wire.requests import plain_put_end, plain_range_key
 from tests.storage.member import MEMBER_ID, Member
@@ -95,7 +95,7 @@ def test_a_revocation_applies_to_all_later_entries(member: Guarded) -> None:
 
 def test_an_unverified_token_is_verified_once_auth_is_enabled(member: Guarded) -> None:
     for op, request in ((Op.RANGE, rpc_pb2.RangeRequest(key=b"a")), (Op.STATUS, b""), (Op.PERMISSION, b"\1")):
-        fails(errors.AUTH_OLD_REVISION, partial(member.question, UNJUDGED, op, request))
+        fails(errors.AUTH_OLD_REVISION, partial(member.question, UNCHECKED, op, request))
 
 
 def test_enabling_auth_applies_to_the_rest_of_its_chunk(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from quorate.node import logs
 from quorate.proto import rpc_pb2
 from quorate.storage.machine.corruption import Corruption
 from quorate.storage.mvcc.auto_compaction import policy
-from quorate.storage.proposer import LEASE_CHECK_SECONDS, OwnRequests, Proposer
+from quorate.storage.proposer import LEASE_CHECK_S, OwnRequests, Proposer
 from quorate.wire.messages import STORAGE_WORKER, TERM_BITS, Kind, Op, chunks_of, commands_of, pack_command, term_mark
 from tests.consensus.waiting import Listener
 from tests.storage.member import Member
@@ -95,7 +95,7 @@ def test_only_a_leader_proposes_to_end_leases(member: Member) -> None:
     member.now += TTL_S + 1
     deposed = proposer(member)
     assert expiries(deposed.commands(member.now, is_leader=False)) == []
-    member.now += LEASE_CHECK_SECONDS
+    member.now += LEASE_CHECK_S
     assert len(expiries(confirmed(deposed, member.now))) == 1
 
 
@@ -111,7 +111,7 @@ def test_a_resumed_leader_ends_no_lease_before_a_quorum_confirms_it(member: Memb
     assert standing.expiries(is_leader=True) == []
     standing.confirm(member.now)
     assert standing.expiries(is_leader=False) == []
-    assert len(expiries(confirmed(standing, member.now + LEASE_CHECK_SECONDS))) == 1
+    assert len(expiries(confirmed(standing, member.now + LEASE_CHECK_S))) == 1
 
 
 @pytest.mark.parametrize("round_trip_s", [0.0, 0.3, 0.7, 1.5, 6.0, 40.0])

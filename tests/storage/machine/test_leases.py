@@ -14,7 +14,7 @@ from quorate.proto import rpc_pb2
 from quorate.storage.machine import txn
 from quorate.storage.machine.apply import CHECKPOINT, EXPIRE
 from quorate.storage.machine.corruption import Corruption
-from quorate.storage.machine.lessor import EXPIRE_RETRY_SECONDS, EXPIRIES_A_SECOND_MAX, RENEWALS_KEPT, TTL_MAX, Lessor
+from quorate.storage.machine.lessor import EXPIRE_RETRY_S, EXPIRIES_A_SECOND_MAX, RENEWALS_KEPT, TTL_MAX, Lessor
 from quorate.storage.mvcc.auto_compaction import policy
 from quorate.storage.proposer import Proposer
 from quorate.wire import errors
@@ -176,7 +176,7 @@ def test_the_expiry_of_a_lease_is_proposed_again_after_a_while(member: Member) -
     assert [EXPIRE.pack(7, 1)] == propose_expiries(member)
     member.now += 1
     assert [] == propose_expiries(member)
-    member.now += EXPIRE_RETRY_SECONDS
+    member.now += EXPIRE_RETRY_S
     assert [EXPIRE.pack(7, 1)] == propose_expiries(member)
 
 
@@ -197,7 +197,7 @@ def test_a_renewal_withdraws_a_proposal_to_expire_the_lease(member: Member) -> N
     member.now += 61
     assert [EXPIRE.pack(7, 1)] == propose_expiries(member)
     keep_alive(member, 7)
-    member.now += EXPIRE_RETRY_SECONDS + 1
+    member.now += EXPIRE_RETRY_S + 1
     assert [] == propose_expiries(member)
     member.now += 60
     assert [EXPIRE.pack(7, 2)] == propose_expiries(member)
@@ -356,7 +356,7 @@ def test_a_lost_proposal_to_expire_a_lease_is_repeated() -> None:
     lessor.grant(7, 5, 0.0, 1)
     assert 1 == len(lessor.overdue(6.0, 10))
     assert not lessor.has_overdue(7.0)
-    assert lessor.has_overdue(6.0 + EXPIRE_RETRY_SECONDS)
+    assert lessor.has_overdue(6.0 + EXPIRE_RETRY_S)
 
 
 # --- checkpoints -----------------------------------------------------------------------------------------------------

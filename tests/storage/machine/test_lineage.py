@@ -13,7 +13,7 @@ from tests.storage.member import Member
 from tests.storage.test_service import CLUSTER_ID, MEMBER_ID, Ring, put, ring  # noqa: F401 - a fixture
 
 
-def test_the_lineage_survives_rewritten_renewals_images_and_defragmentation(tmp_path: Path) -> None:
+def test_the_lineage_survives_rewritten_renewals_snapshots_and_defragmentation(tmp_path: Path) -> None:
     member = Member(tmp_path / "db")
     assert Lineage() == member.state.lineage.current
     member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=60))
@@ -22,7 +22,7 @@ def test_the_lineage_survives_rewritten_renewals_images_and_defragmentation(tmp_
     member.state.commit()
     member.apply(Op.LEASE_RENEW, pack("<q", 1) * 2 * RENEWALS_KEPT)
     member.state.commit()
-    image = snapshot.take(member.state.database)
+    image = snapshot.create(member.state.database)
     member.close()
     snapshot.install(image.path, member.path)
     snapshot.rebuild(member.path)
@@ -63,6 +63,6 @@ def test_storage_applies_nothing_to_the_database_of_another_cluster(ring: Ring) 
     restarted(ring, CLUSTER_ID ^ 1)
     ring.consensus.channel.send(Kind.START, START.pack(CLUSTER_ID, MEMBER_ID, 1, 0))
     ring.entry(put(b"a"))
-    ring.consensus.channel.send(Kind.STATS_READ, bytes(8))
-    ring.until(lambda: ring.consensus.of(Kind.STATS))
+    ring.consensus.channel.send(Kind.METRICS_READ, bytes(8))
+    ring.until(lambda: ring.consensus.of(Kind.METRICS))
     assert ring.state.database.marks.applied_index == 0

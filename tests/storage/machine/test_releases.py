@@ -9,7 +9,7 @@ from harness.nodes import releases, servers
 from harness.random_log import RandomLog
 from quorate.api.v3rpc import lease_commands
 from quorate.storage.machine.apply import AUTH_COMMANDS
-from quorate.storage.machine.judge import LEASE_COMMANDS
+from quorate.storage.machine.authorizer import LEASE_COMMANDS
 from quorate.storage.machine.state import State
 from quorate.wire import levels
 from quorate.wire.lineage import Lineage

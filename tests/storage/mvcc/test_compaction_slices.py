@@ -96,7 +96,7 @@ def test_a_key_that_came_back_meanwhile_stays(tmp_path: Path, monkeypatch: pytes
     member.delete(b"a", b"c")
     member.put(b"z")
     member.compact(member.state.store.revision)
-    monkeypatch.setattr(compaction, "SLICE_SECONDS", 0.0)
+    monkeypatch.setattr(compaction, "SLICE_S", 0.0)
     member.compaction.advance()  # both tombstones were scanned
     member.put(b"a", b"again")
     while member.compaction.is_due:

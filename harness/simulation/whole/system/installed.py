@@ -80,12 +80,12 @@ KNOBS: dict[str, object] = {
     "LOG_BYTES_KEPT": retention_module,
     "CACHE_BYTES_MAX": retention_module,
     "STATE_RESERVE_BYTES": wal,
-    "CHECKPOINT_SECONDS": commits,
+    "CHECKPOINT_S": commits,
     "CHECKPOINT_WAL_BYTES": database,
     "SLICE_RECORDS": compaction,
     "COMMIT_ROWS": commits,
-    "TELL_ENTRIES": reports,
-    "IMAGE_LIFETIME_S": snapshots,
+    "REPORT_ENTRIES": reports,
+    "SNAPSHOT_LIFETIME_S": snapshots,
     "IS_ON": express,
 }
 

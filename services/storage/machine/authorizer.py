@@ -1,4 +1,4 @@
-"""The permission that each command and question needs: one table for all of them.
+"""The permission that each command and request needs: one table for all of them.
 
 An identity is decoded and looked up once. Its permissions are cached until the auth state changes. Root may do
 everything. The most frequent requests (one key, no options) are checked without a protobuf message.
@@ -21,7 +21,7 @@ from quorate.storage.auth.store import AuthStore, Rights
 from quorate.storage.machine.lessor import Lessor
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
-from quorate.wire.identity import UNJUDGED, Caller, Need
+from quorate.wire.identity import UNCHECKED, Caller, Need
 from quorate.wire.messages import Op
 from quorate.wire.requests import plain_put_end, plain_range_key
 
@@ -47,7 +47,7 @@ class Known(NamedTuple):
     rights: Rights | None
 
 
-class Judge:
+class Authorizer:
     """Checks callers: `check` raises CallFailed if the request is not allowed. Call it only while auth is enabled."""
 
     def __init__(self, auth: AuthStore, lessor: Lessor) -> None:
@@ -88,7 +88,7 @@ class Judge:
                 key = plain_range_key(body)
                 if key and rights.readable.covers(key, b""):
                     return
-        elif identity == UNJUDGED and op not in OPEN:
+        elif identity == UNCHECKED and op not in OPEN:
             raise CallFailed(errors.AUTH_OLD_REVISION)  # auth was enabled since
         elif self.follows_first_release and op in LEASE_COMMANDS:
             self._auth.check_existing_user(caller)
