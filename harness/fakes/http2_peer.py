@@ -9,11 +9,11 @@ import h2.events
 import h2.exceptions
 from hpack import Decoder, Encoder
 
-from quorate.api.http2 import frames
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, Event
-from quorate.api.http2.frames import frame
 from quorate.api.http2.limits import Limits
+from quorate.proto import frames
+from quorate.proto.frames import frame
 
 PUT = "/etcdserverpb.KV/Put"
 WATCH = "/etcdserverpb.Watch/Watch"

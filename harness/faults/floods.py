@@ -5,7 +5,7 @@ import struct
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.api.http2 import frames
+from quorate.proto import frames
 from quorate.wire.varints import varint
 
 FLOOD: Final = 20_000

@@ -15,11 +15,10 @@ from harness.fakes.http2_peer import RawClient
 from harness.fakes.ring import LEADER
 from quorate.api.calls import ring
 from quorate.api.calls.dispatch import CallLimits
-from quorate.api.http2 import frames
 from quorate.api.http2.limits import Limits
 from quorate.api.port.grpc import HOLD_BYTES
 from quorate.api.port.listener import open_sockets
-from quorate.proto import health_pb2, rpc_pb2
+from quorate.proto import frames, health_pb2, rpc_pb2
 from quorate.wire import errors
 from quorate.wire.messages import Kind, Op
 from tests.api.worker import Worker, failure, get, put, run, unary, worker

@@ -14,8 +14,7 @@ from harness.fuzzing.live.node import live
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.octets import Octets
 from harness.fuzzing.readers.json import filled
-from quorate.api.http2 import frames
-from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
+from quorate.proto import frames, health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
 
 METHODS: Final = [

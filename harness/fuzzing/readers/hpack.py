@@ -9,9 +9,9 @@ from hpack.exceptions import HPACKError
 
 from harness.fakes.http2_peer import PUT, UNARY, request_headers
 from harness.fuzzing.octets import Octets
-from quorate.api.http2.frames import ConnectionFailure
 from quorate.api.http2.heads import HeadDecoder
 from quorate.api.http2.limits import Limits
+from quorate.proto.frames import ConnectionFailure
 
 
 def seeds() -> list[bytes]:

@@ -12,10 +12,10 @@ import hyperframe.exceptions
 
 from harness.fakes.http2_peer import PUT, SESSION, UNARY, WATCH, RawClient, message, request_headers, split_frames
 from harness.fuzzing.octets import Octets
-from quorate.api.http2 import frames
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
 from quorate.api.http2.limits import Limits
+from quorate.proto import frames
 
 START: Final = frames.PREFACE + frames.settings({})
 GRAMMAR, RAW, AFTER_START = range(3)

@@ -14,9 +14,7 @@ from collections.abc import Callable, Container
 from struct import Struct
 from typing import Final
 
-from quorate.api.http2 import frames
 from quorate.api.http2.events import CALL, CANCELLED, Event
-from quorate.api.http2.frames import ConnectionFailure, StreamFailure, frame_header
 from quorate.api.http2.heads import HeadDecoder, RequestHead
 from quorate.api.http2.keepalive import DRAIN_PING, OUR_PING, Keepalive
 from quorate.api.http2.limits import Limits, Strain
@@ -24,6 +22,8 @@ from quorate.api.http2.messages import PREFIX_BYTES
 from quorate.api.http2.receiver import Receiver
 from quorate.api.http2.sender import Sender
 from quorate.api.http2.streams import Stream, Streams
+from quorate.proto import frames
+from quorate.proto.frames import ConnectionFailure, StreamFailure, frame_header
 
 # The frame header of DATA and the message prefix after it, read together.
 _data_and_prefix: Final = Struct(">IBIBI")

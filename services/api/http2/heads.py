@@ -22,8 +22,8 @@ from hpack.huffman_table import decode_huffman
 from hpack.table import HeaderTable
 
 from quorate.api.http2 import answers
-from quorate.api.http2.frames import COMPRESSION_ERROR, ENHANCE_YOUR_CALM, ConnectionFailure
 from quorate.api.http2.limits import Limits
+from quorate.proto.frames import COMPRESSION_ERROR, ENHANCE_YOUR_CALM, ConnectionFailure
 
 Field = tuple[bytes, bytes]
 

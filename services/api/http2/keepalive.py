@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from quorate.api.http2 import frames
-from quorate.api.http2.frames import ConnectionFailure
 from quorate.api.http2.limits import Limits
+from quorate.proto import frames
+from quorate.proto.frames import ConnectionFailure
 
 PING_STRIKES_MAX: Final = 2
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from quorate.api.http2.frames import ENHANCE_YOUR_CALM, ConnectionFailure
+from quorate.proto.frames import ENHANCE_YOUR_CALM, ConnectionFailure
 
 
 @dataclass(frozen=True, slots=True)

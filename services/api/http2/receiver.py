@@ -5,14 +5,15 @@
 
 from typing import Final
 
-from quorate.api.http2 import answers, frames
+from quorate.api.http2 import answers
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
-from quorate.api.http2.frames import ConnectionFailure, StreamFailure
 from quorate.api.http2.heads import RequestHead
 from quorate.api.http2.limits import Limits, Strain
 from quorate.api.http2.messages import PREFIX_BYTES, MessageRefused, pop_message, prefix
 from quorate.api.http2.sender import Sender
 from quorate.api.http2.streams import STREAM_BYTES, Stream, Streams
+from quorate.proto import frames
+from quorate.proto.frames import ConnectionFailure, StreamFailure
 
 _TOO_MANY_UNFINISHED: Final = "too many unfinished requests on this connection"
 

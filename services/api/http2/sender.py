@@ -9,12 +9,13 @@ from collections import deque
 from struct import Struct
 from typing import Final
 
-from quorate.api.http2 import answers, frames
-from quorate.api.http2.frames import ConnectionFailure, StreamFailure, frame_header
+from quorate.api.http2 import answers
 from quorate.api.http2.heads import RequestHead
 from quorate.api.http2.limits import Limits
 from quorate.api.http2.messages import PREFIX_BYTES, prefix
 from quorate.api.http2.streams import Stream, Streams
+from quorate.proto import frames
+from quorate.proto.frames import ConnectionFailure, StreamFailure, frame_header
 
 # HEADERS with a block of two bytes, then the headers of DATA and of the message. Then trailers of one byte.
 _quick_head: Final = Struct(">IBI2sIBIBI")

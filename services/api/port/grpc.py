@@ -23,12 +23,12 @@ from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone, ac
 from quorate.api.http.asgi import App
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
-from quorate.api.http2.frames import REFUSED_STREAM
 from quorate.api.http2.heads import RequestHead
 from quorate.api.http2.limits import Limits
 from quorate.api.http2.messages import prefix
 from quorate.api.port.plain import PlainRequests
 from quorate.node import logs
+from quorate.proto.frames import REFUSED_STREAM
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
 

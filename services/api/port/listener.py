@@ -20,11 +20,11 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 from urllib.parse import urlsplit
 
 from quorate.api.http.asgi import App
-from quorate.api.http2.frames import has_request, is_http2
 from quorate.api.port.grpc import GrpcConnection, GrpcServer, Offer
 from quorate.api.port.peer_calls import on_the_peer_port
 from quorate.api.port.tls import Encrypted, TlsPort
 from quorate.node import listen_sockets
+from quorate.proto.frames import has_request, is_http2
 
 if TYPE_CHECKING:
     from quorate.api.port.http1 import Uvicorn

@@ -17,8 +17,8 @@ from quorate.api.http.asgi import App, Disconnected, Header, Message, Scope, end
 from quorate.api.http2.answers import http_refusal, literal
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
-from quorate.api.http2.frames import INTERNAL_ERROR
 from quorate.api.http2.heads import RequestHead
+from quorate.proto.frames import INTERNAL_ERROR
 
 _STATUS: Final = 8  # entries of HPACK's static table: the name, and the name with its most usual values
 _STATUSES: Final = {200: b"\x88", 204: b"\x89", 206: b"\x8a", 304: b"\x8b", 400: b"\x8c", 404: b"\x8d", 500: b"\x8e"}

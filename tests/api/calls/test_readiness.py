@@ -9,8 +9,8 @@ from hpack import Encoder
 from harness.deadlines import until
 from harness.fakes.ring import LEADER
 from quorate.api.calls import readiness
-from quorate.api.http2 import frames
 from quorate.node.process import board
+from quorate.proto import frames
 from quorate.wire import errors
 from tests.api.worker import run, worker
 

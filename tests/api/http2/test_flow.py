@@ -4,10 +4,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from harness.fakes.http2_peer import WATCH, H2Client, RawClient, message, request_headers
-from quorate.api.http2 import frames
 from quorate.api.http2.events import CALL
-from quorate.api.http2.frames import frame
 from quorate.api.http2.limits import Limits
+from quorate.proto import frames
+from quorate.proto.frames import frame
 
 
 def data_bytes(client: RawClient) -> dict[int, int]:

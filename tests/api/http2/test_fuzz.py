@@ -9,12 +9,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from harness.fakes.http2_peer import SESSION, UNARY, split_frames
-from quorate.api.http2 import frames
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, CANCELLED
-from quorate.api.http2.frames import frame
 from quorate.api.http2.heads import HeadDecoder
 from quorate.api.http2.limits import Limits
+from quorate.proto import frames
+from quorate.proto.frames import frame
 
 
 def reported(pieces: list[bytes]) -> tuple[list[tuple[int, int, bytes, bytes]], bytes]:

@@ -6,11 +6,11 @@ from collections.abc import Callable
 import pytest
 
 from harness.fakes.http2_peer import PUT, WATCH, HeaderList, RawClient, message, request_headers, without
-from quorate.api.http2 import frames
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED
-from quorate.api.http2.frames import frame
 from quorate.api.http2.limits import Limits
 from quorate.api.http2.streams import STREAM_BYTES
+from quorate.proto import frames
+from quorate.proto.frames import frame
 
 UINT = struct.Struct(">I")
 

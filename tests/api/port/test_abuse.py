@@ -14,11 +14,10 @@ from harness.faults import floods
 from quorate.api.calls import identities as callers
 from quorate.api.http import asgi
 from quorate.api.http.gateway.application import Gateway
-from quorate.api.http2 import frames
 from quorate.api.port import grpc as grpc_connection
 from quorate.api.port import http1, listener
 from quorate.api.v3rpc import watch_stream
-from quorate.proto import rpc_pb2
+from quorate.proto import frames, rpc_pb2
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.api.exchange import Exchange, post

@@ -10,8 +10,8 @@ import pytest
 from harness.deadlines import until
 from harness.faults import floods
 from quorate.api.http.asgi import Receive, Scope, Send, read_body, respond, until_gone
-from quorate.api.http2 import frames
 from quorate.api.http2.limits import Limits
+from quorate.proto import frames
 from tests.api.worker import Worker, failure, put, run, worker
 
 LARGE = 3 << 20

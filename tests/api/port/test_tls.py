@@ -19,13 +19,13 @@ from harness.deadlines import until
 from harness.tls.authority import DAY, Authority
 from quorate.api.calls.dispatch import Context, Route
 from quorate.api.calls.protocols import Done
-from quorate.api.http2 import frames
-from quorate.api.http2.frames import frame
 from quorate.api.port import tls as encrypted
 from quorate.api.port.tls import TlsPort
 from quorate.node.settings.config import Config
 from quorate.node.tls import policy
 from quorate.node.tls.certificates import Purpose, Subject
+from quorate.proto import frames
+from quorate.proto.frames import frame
 from tests.api.worker import Worker, get, put, run, unary, worker
 
 REFUSED = "rejected connection on client endpoint"

@@ -26,8 +26,7 @@ from harness.faults import floods
 from harness.nodes import servers
 from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
 from harness.nodes.servers import Node
-from quorate.api.http2 import frames
-from quorate.proto import rpc_pb2
+from quorate.proto import frames, rpc_pb2
 from quorate.wire import errors
 
 MIB: Final = 1 << 20
