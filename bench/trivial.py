@@ -10,17 +10,8 @@ from typing import cast
 
 import uvloop
 
-from bench.generator.http2 import (
-    DATA,
-    END_HEADERS,
-    END_STREAM,
-    HEADERS,
-    PREFACE,
-    SETTINGS,
-    WINDOW_UPDATE,
-    frame,
-    grpc_message,
-)
+from bench.generator.http2 import grpc_message
+from quorate.proto.frames import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, SETTINGS, WINDOW_UPDATE, frame
 
 RESPONSE_HEADERS = b"\x88\x5f\x10application/grpc"  # :status 200, content-type as a literal outside the table
 TRAILERS = b"\x00\x0bgrpc-status\x010"

@@ -6,38 +6,43 @@ blocks are decoded once and cached until the dynamic table changes. Windows are 
 does no I/O: the caller moves bytes between `receive`, `request` and a socket.
 """
 
-import struct
 from collections.abc import Callable
 from typing import Final
 
 from hpack import Decoder, Encoder
 
-PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
-END_STREAM, ACK, END_HEADERS, PADDED, PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
-WINDOW_MAX: Final = 2**31 - 1
-FRAME_MAX: Final = 16_384  # the frame size that every server accepts
-REFILL_AT: Final = 2**30  # bytes received after which a window is extended
-DEFAULT_WINDOW: Final = 65_535
+from quorate.proto import frames
+from quorate.proto.frames import (
+    ACK,
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    FRAME_BYTES_DEFAULT,
+    GOAWAY,
+    HEADERS,
+    PADDED,
+    PING,
+    PRIORITY_FLAG,
+    RST_STREAM,
+    SETTINGS,
+    WINDOW_DEFAULT,
+    WINDOW_LARGEST,
+    WINDOW_UPDATE,
+    frame,
+)
 
-_FRAME = struct.Struct(">HBBBL")
-_unpack_frame = _FRAME.unpack_from
-_WORD = struct.Struct(">L")
+REFILL_AT: Final = 2**30  # bytes received after which a window is extended
+
+_unpack_frame = frames.frame_header.unpack_from
 
 
 class ProtocolError(Exception):
     """The server closed the connection or sent something that this client does not support."""
 
 
-def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
-    """One HTTP/2 frame."""
-    length = len(payload)
-    return _FRAME.pack(length >> 8, length & 0xFF, kind, flags, stream_id) + payload
-
-
 def grpc_message(message: bytes) -> bytes:
     """A protobuf message with gRPC's five-byte prefix, uncompressed."""
-    return b"\0" + _WORD.pack(len(message)) + message
+    return b"\0" + len(message).to_bytes(4) + message
 
 
 def metadata(token: str) -> tuple[tuple[str, str], ...]:
@@ -103,18 +108,17 @@ class Connection:
         self._rest = b""
         self._received = 0
         self._stream_received: dict[int, int] = {}
-        self._send_window = DEFAULT_WINDOW
+        self._send_window = WINDOW_DEFAULT
         self._message = ""
-        self.stream_window = DEFAULT_WINDOW
-        self.streams_max = WINDOW_MAX
+        self.stream_window = WINDOW_DEFAULT
+        self.streams_max = WINDOW_LARGEST
         self.next_stream_id = 1
         self.errors = 0
         self.failed: list[int] = []  # failed streams, for callers that wait for one of them
         self.first_error = ""
         self.sink = sink
-        settings = struct.pack(">HLHL", 0x2, 0, 0x4, WINDOW_MAX)
-        grant = _WORD.pack(WINDOW_MAX - DEFAULT_WINDOW)
-        self.out = PREFACE + frame(SETTINGS, 0, 0, settings) + frame(WINDOW_UPDATE, 0, 0, grant)
+        settings = frames.settings({frames.ENABLE_PUSH: 0, frames.INITIAL_WINDOW_SIZE: WINDOW_LARGEST})
+        self.out = frames.PREFACE + settings + frames.window_update(0, WINDOW_LARGEST - WINDOW_DEFAULT)
 
     def can_send(self, size: int) -> bool:
         """Whether the server's connection window has room for a message of `size` bytes."""
@@ -128,7 +132,7 @@ class Connection:
         self._send_window -= size
         head = self._heads.get(size)
         if head is None:
-            if size > FRAME_MAX:
+            if size > FRAME_BYTES_DEFAULT:
                 return self._long_request(stream_id, body)
             return self._first_request(stream_id, body)
         return b"".join((self._heads[-1], stream_id, head, stream_id, body))
@@ -146,11 +150,11 @@ class Connection:
         number = int.from_bytes(stream_id)
         block = self._block if self._heads else self._block_first
         self._heads.setdefault(-1, frame(HEADERS, END_HEADERS, 0, self._block)[:5])
-        frames = [frame(HEADERS, END_HEADERS, number, block)]
-        for start in range(0, len(body), FRAME_MAX):
-            last = start + FRAME_MAX >= len(body)
-            frames.append(frame(DATA, END_STREAM if last else 0, number, body[start : start + FRAME_MAX]))
-        return b"".join(frames)
+        parts = [frame(HEADERS, END_HEADERS, number, block)]
+        for start in range(0, len(body), FRAME_BYTES_DEFAULT):
+            last = start + FRAME_BYTES_DEFAULT >= len(body)
+            parts.append(frame(DATA, END_STREAM if last else 0, number, body[start : start + FRAME_BYTES_DEFAULT]))
+        return b"".join(parts)
 
     def open_stream(self) -> tuple[int, bytes]:
         """The frames that open a client-streaming call; follow with `stream_data`."""
@@ -177,9 +181,10 @@ class Connection:
             data = self._rest + data
         position, end = 0, len(data)
         while end - position >= 9:
-            high, low, kind, flags, stream_id = _unpack_frame(data, position)
+            length_and_kind, flags, stream_id = _unpack_frame(data, position)
+            kind = length_and_kind & 0xFF
             start = position + 9
-            following = start + (high << 8 | low)
+            following = start + (length_and_kind >> 8)
             if following > end:
                 break
             if kind == DATA:
@@ -194,14 +199,14 @@ class Connection:
             position = following
         self._rest = data[position:] if position < end else b""
         if self._received >= REFILL_AT:
-            self.out += frame(WINDOW_UPDATE, 0, 0, _WORD.pack(self._received))
+            self.out += frames.window_update(0, self._received)
             self._received = 0
         return done
 
     def _grant_stream(self, stream_id: int, size: int) -> None:
         total = self._stream_received.get(stream_id, 0) + size
         if total >= REFILL_AT:
-            self.out += frame(WINDOW_UPDATE, 0, stream_id, _WORD.pack(total))
+            self.out += frames.window_update(stream_id, total)
             total = 0
         self._stream_received[stream_id] = total
 
@@ -218,7 +223,7 @@ class Connection:
             self._fail(stream_id, f"grpc-status {known[0]}: {known[1]}")
 
     def _decode(self, flags: int, block: bytes) -> tuple[str | None, str]:
-        if flags & (PADDED | PRIORITY) or not flags & END_HEADERS:
+        if flags & (PADDED | PRIORITY_FLAG) or not flags & END_HEADERS:
             raise ProtocolError("padded, prioritised or continued header block")
         table = self._decoder.header_table
         before = list(table.dynamic_entries)
@@ -238,20 +243,20 @@ class Connection:
     def _control(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if kind == WINDOW_UPDATE:
             if stream_id == 0:
-                self._send_window += _WORD.unpack(payload)[0]
+                self._send_window += frames.uint32(payload)
         elif kind == SETTINGS and not flags & ACK:
             self._settings(payload)
             self.out += frame(SETTINGS, ACK, 0)
         elif kind == PING and not flags & ACK:
             self.out += frame(PING, ACK, 0, payload)
         elif kind == RST_STREAM:
-            self._fail(stream_id, f"RST_STREAM {_WORD.unpack(payload)[0]}")
+            self._fail(stream_id, f"RST_STREAM {frames.uint32(payload)}")
         elif kind == GOAWAY:
             raise ProtocolError(f"GOAWAY {payload[4:]!r}")
 
     def _settings(self, payload: bytes) -> None:
-        for name, value in struct.iter_unpack(">HL", payload):
-            if name == 0x3:
+        for name, value in frames.setting_pairs(payload):
+            if name == frames.MAX_CONCURRENT_STREAMS:
                 self.streams_max = value
-            elif name == 0x4:
+            elif name == frames.INITIAL_WINDOW_SIZE:
                 self.stream_window = value

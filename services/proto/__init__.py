@@ -1,1 +1,1 @@
-"""etcd's public API as protobuf definitions and the code generated from them."""
+"""etcd's public API on the wire: protobuf definitions, the code generated from them, and HTTP/2's frames."""

@@ -56,7 +56,7 @@ _uint32: Final = Struct(">I")
 _setting: Final = Struct(">HI")
 
 
-def frame(kind: int, flags: int, stream_id: int, payload: bytes) -> bytes:
+def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
     """Encode a complete frame."""
     return frame_header.pack(len(payload) << 8 | kind, flags, stream_id) + payload
 

@@ -228,7 +228,16 @@ NEEDED = {  # of packages that are slow to import as a whole
     "quorate.client": {
         *("connection", "endpoints", "errors", "lease", "methods", "ranges", "tls", "transport"),
     },
-    "quorate.proto": {"auth_pb2", "health_pb2", "kv_pb2", "methods", "rpc_pb2", "v3election_pb2", "v3lock_pb2"},
+    "quorate.proto": {
+        "auth_pb2",
+        "frames",
+        "health_pb2",
+        "kv_pb2",
+        "methods",
+        "rpc_pb2",
+        "v3election_pb2",
+        "v3lock_pb2",
+    },
 }
 
 

@@ -14,15 +14,10 @@ from harness.fuzzing.live.node import live
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.octets import Octets
 from harness.fuzzing.readers.json import filled
-from quorate.proto import frames, health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
+from quorate.proto import frames, methods
 from quorate.wire import errors
 
-METHODS: Final = [
-    method
-    for file in (rpc_pb2, v3lock_pb2, v3election_pb2, health_pb2)
-    for service in file.DESCRIPTOR.services_by_name.values()
-    for method in service.methods
-]
+METHODS: Final = list(methods.METHODS.values())
 WAITING: Final = ("Lock", "Campaign")  # end only when another client unlocks or resigns
 CALLS_MAX: Final = 8
 

@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 from quorate.api.calls.counters import REQUESTS, Outcomes, Tally, Traffic
 from quorate.api.calls.watches import Watches
 from quorate.node.settings.features import FEATURE_GATES
-from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
+from quorate.proto.methods import METHODS
 from quorate.wire.errors import Code
 from quorate.wire.versions import ETCD_VERSION
 
@@ -22,7 +22,6 @@ NETSTAT: Final = Path("/proc/self/net/netstat")
 disable_created_metrics()  # type: ignore[no-untyped-call]  # etcd has none, and they double the page
 
 GRPC_LABELS: Final = ("grpc_type", "grpc_service", "grpc_method")
-_PROTOS: Final = (rpc_pb2, v3lock_pb2, v3election_pb2, health_pb2)
 
 
 class CallMetrics(Collector):
@@ -138,12 +137,7 @@ class Metrics:
 
 def grpc_types() -> dict[str, str]:
     """The kind of each method in gRPC's metrics, by its path."""
-    return {
-        f"/{service.full_name}/{method.name}": _grpc_type(method)
-        for file in _PROTOS
-        for service in file.DESCRIPTOR.services_by_name.values()
-        for method in service.methods
-    }
+    return {path: _grpc_type(method) for path, method in METHODS.items()}
 
 
 def _grpc_type(method: MethodDescriptor) -> str:

@@ -25,6 +25,7 @@ from quorate.client.errors import EtcdError
 from quorate.client.tls import explain
 from quorate.client.transport import http2
 from quorate.client.transport.http2 import Data, GoAway, Headers, Pong, ProtocolError, Reset, Session, Settings
+from quorate.proto.frames import FRAME_BYTES_DEFAULT, REFUSED_STREAM
 
 USER_AGENT: Final = "quorate-client"
 PING_MIN_S: Final = 5.1  # the servers' least time between two pings, and a margin
@@ -35,7 +36,6 @@ PREFIX_BYTES: Final = 5  # compressed or not, and the length of the message
 
 # gRPC codes for a reset stream and for a non-gRPC answer, from its tables (doc/http-grpc-status-mapping.md,
 # PROTOCOL-HTTP2.md). The server never processed a refused stream.
-REFUSED_STREAM: Final = 7
 RESET_CODES: Final = {7: errors.UNAVAILABLE, 8: errors.CANCELLED, 11: errors.RESOURCE_EXHAUSTED, 12: 7}
 HTTP_CODES: Final = {"400": 13, "401": 16, "403": 7, "404": 12, **dict.fromkeys(("429", "502", "503", "504"), 14)}
 
@@ -426,7 +426,7 @@ class Channel(asyncio.Protocol):
         out = self._session.output()
         if out and self._transport is not None and not self._transport.is_closing():
             self._transport.write(out)
-            if len(out) >= http2.FRAME_BYTES:
+            if len(out) >= FRAME_BYTES_DEFAULT:
                 self._sent_until = max(self._sent_until, time.monotonic()) + len(out) / SLOWEST_BYTES_PER_S
 
     def _block(self, path: str, metadata: tuple[tuple[str, str], ...]) -> bytes:

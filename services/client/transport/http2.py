@@ -14,22 +14,23 @@ from typing import Final
 
 from hpack import Decoder, HPACKError
 
-PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-WINDOW_MAX: Final = 2**31 - 1
-WINDOW_AT_FIRST: Final = 65_535
+from quorate.proto import frames
+from quorate.proto.frames import (
+    ACK,
+    END_HEADERS,
+    END_STREAM,
+    FRAME_BYTES_DEFAULT,
+    FRAME_HEADER_BYTES,
+    WINDOW_DEFAULT,
+    WINDOW_LARGEST,
+    frame,
+    frame_header,
+)
+
 STREAM_WINDOW: Final = 4 << 20  # of one stream in flight: 4 ms at 1 GB/s
-FRAME_BYTES: Final = 16_384  # every server accepts this size by default
 HEADER_BYTES_MAX: Final = 64 << 10
-STREAM_ID_LAST: Final = 2**31 - 3
-
-DATA, HEADERS, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 5, 6, 7, 8, 9
-END_STREAM, ACK, END_HEADERS, PADDED, PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
-HEADER_TABLE, ENABLE_PUSH, STREAMS_MAX, INITIAL_WINDOW, FRAME_MAX = 0x1, 0x2, 0x3, 0x4, 0x5
-CANCEL: Final = 8
+STREAM_ID_LAST: Final = frames.STREAM_ID_LARGEST - 2
 NO_TABLE: Final = b"\x20"  # sets the size of the dynamic table to 0: RFC 7541, section 6.3
-
-_FRAME: Final = struct.Struct(">HBBBL")
-_WORD: Final = struct.Struct(">L")
 
 
 class ProtocolError(Exception):
@@ -106,11 +107,6 @@ def _length(number: int) -> bytes:
     return bytes(octets)
 
 
-def _frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
-    length = len(payload)
-    return _FRAME.pack(length >> 8, length & 0xFF, kind, flags, stream_id) + payload
-
-
 class _Stream:
     """A stream's unsent bytes and its flow control windows in both directions."""
 
@@ -127,23 +123,22 @@ class Session:
     """One connection. After every other call, `output` returns the bytes to send."""
 
     def __init__(self) -> None:
-        self.streams_max = WINDOW_MAX
+        self.streams_max = WINDOW_LARGEST
         self.is_exhausted = False  # no more streams can be opened
         self._decoder = Decoder(max_header_list_size=HEADER_BYTES_MAX)
         self._next_id = 1
         self._streams: dict[int, _Stream] = {}
-        self._window = WINDOW_AT_FIRST
-        self._stream_window = WINDOW_AT_FIRST
-        self._frame_max = FRAME_BYTES
+        self._window = WINDOW_DEFAULT
+        self._stream_window = WINDOW_DEFAULT
+        self._frame_max = FRAME_BYTES_DEFAULT
         self._consumed = 0
         self._rest = b""
         self._table_update = b""  # owed to a server that has changed the size of its table: RFC 7541, section 4.2
         self._block: tuple[int, int, bytearray] | None = None  # an incomplete header block: stream, flags, bytes
-        settings = struct.pack(">HLHL", ENABLE_PUSH, 0, INITIAL_WINDOW, STREAM_WINDOW)
         self._out = [
-            PREFACE,
-            _frame(SETTINGS, 0, 0, settings),
-            _frame(WINDOW_UPDATE, 0, 0, _WORD.pack(WINDOW_MAX - WINDOW_AT_FIRST)),
+            frames.PREFACE,
+            frames.settings({frames.ENABLE_PUSH: 0, frames.INITIAL_WINDOW_SIZE: STREAM_WINDOW}),
+            frames.window_update(0, WINDOW_LARGEST - WINDOW_DEFAULT),
         ]
 
     def open(self, block: bytes) -> int:
@@ -153,11 +148,11 @@ class Session:
         self.is_exhausted = self._next_id > STREAM_ID_LAST
         self._streams[stream_id] = _Stream(self._stream_window)
         block, self._table_update = self._table_update + block, b""
-        first, rest = block[:FRAME_BYTES], block[FRAME_BYTES:]
-        self._out.append(_frame(HEADERS, 0 if rest else END_HEADERS, stream_id, first))
+        first, rest = block[:FRAME_BYTES_DEFAULT], block[FRAME_BYTES_DEFAULT:]
+        self._out.append(frame(frames.HEADERS, 0 if rest else END_HEADERS, stream_id, first))
         while rest:
-            part, rest = rest[:FRAME_BYTES], rest[FRAME_BYTES:]
-            self._out.append(_frame(CONTINUATION, 0 if rest else END_HEADERS, stream_id, part))
+            part, rest = rest[:FRAME_BYTES_DEFAULT], rest[FRAME_BYTES_DEFAULT:]
+            self._out.append(frame(frames.CONTINUATION, 0 if rest else END_HEADERS, stream_id, part))
         return stream_id
 
     def send(self, stream_id: int, payload: bytes, ends: bool) -> None:
@@ -174,18 +169,18 @@ class Session:
     def close(self, stream_id: int, reset: bool) -> None:
         """Remove a stream; with `reset` the server is told to cancel it."""
         if self._streams.pop(stream_id, None) is not None and reset:
-            self._out.append(_frame(RST_STREAM, 0, stream_id, _WORD.pack(CANCEL)))
+            self._out.append(frames.rst_stream(stream_id, frames.CANCEL))
 
     def ping(self) -> None:
         """Send a ping; the answer is a Pong."""
-        self._out.append(_frame(PING, 0, 0, b"quorate?"))
+        self._out.append(frame(frames.PING, 0, 0, b"quorate?"))
 
     def consumed(self, stream_id: int, size: int) -> None:
         """Extend a stream's window by this many bytes."""
         if (stream := self._streams.get(stream_id)) is not None:
             stream.consumed += size
             if stream.consumed >= STREAM_WINDOW // 2:
-                self._out.append(_frame(WINDOW_UPDATE, 0, stream_id, _WORD.pack(stream.consumed)))
+                self._out.append(frames.window_update(stream_id, stream.consumed))
                 stream.consumed = 0
 
     def leftover(self) -> str:
@@ -204,53 +199,60 @@ class Session:
         if self._rest:
             data = self._rest + data
         position, end = 0, len(data)
-        while end - position >= _FRAME.size:
-            high, low, kind, flags, stream_id = _FRAME.unpack_from(data, position)
-            start = position + _FRAME.size
-            following = start + (high << 8 | low)
-            if following - start > FRAME_BYTES:
+        while end - position >= FRAME_HEADER_BYTES:
+            length_and_kind, flags, stream_id = frame_header.unpack_from(data, position)
+            start = position + FRAME_HEADER_BYTES
+            following = start + (length_and_kind >> 8)
+            if following - start > FRAME_BYTES_DEFAULT:
                 raise ProtocolError(_foreign(data[position : position + 80]))
             if following > end:
                 break
-            self._handle(kind, flags, stream_id & WINDOW_MAX, data[start:following], events)
+            try:
+                self._handle(
+                    length_and_kind & 0xFF, flags, stream_id & frames.STREAM_ID_LARGEST, data[start:following], events
+                )
+            except (frames.ConnectionFailure, struct.error) as error:
+                raise ProtocolError(f"a frame is malformed: {error}") from None
             position = following
         self._rest = data[position:]
         return events
 
     def _handle(self, kind: int, flags: int, stream_id: int, payload: bytes, events: list[Event]) -> None:
-        if (self._block is not None) != (kind == CONTINUATION):
+        if (self._block is not None) != (kind == frames.CONTINUATION):
             raise ProtocolError("a header block was interrupted")
+        size = len(payload)
+        if flags & frames.PADDED and kind in (frames.DATA, frames.HEADERS):
+            payload = frames.unpadded(payload)
         match kind:
-            case 0:  # DATA
-                self._consume_connection(len(payload))
-                events.append(Data(stream_id, _unpadded(flags, payload), len(payload), bool(flags & END_STREAM)))
-            case 1:  # HEADERS
-                block = _unpadded(flags, payload)
-                self._block = (stream_id, flags, bytearray(block[5:] if flags & PRIORITY else block))
+            case frames.DATA:
+                self._consume_connection(size)
+                events.append(Data(stream_id, payload, size, bool(flags & END_STREAM)))
+            case frames.HEADERS:
+                self._block = (stream_id, flags, bytearray(payload[5:] if flags & frames.PRIORITY_FLAG else payload))
                 self._finish_block(flags, events)
-            case 9:  # CONTINUATION
+            case frames.CONTINUATION:
                 assert self._block is not None
                 if self._block[0] != stream_id or len(self._block[2]) + len(payload) > HEADER_BYTES_MAX:
                     raise ProtocolError("a header block was interrupted or too long")
                 self._block[2].extend(payload)
                 self._finish_block(flags, events)
-            case 3:  # RST_STREAM
-                events.append(Reset(stream_id, _word(payload)))
-            case 4 if not flags & ACK:  # SETTINGS
+            case frames.RST_STREAM:
+                events.append(Reset(stream_id, frames.uint32(payload)))
+            case frames.SETTINGS if not flags & ACK:
                 self._apply_settings(payload)
                 events.append(Settings())
-            case 5:  # PUSH_PROMISE
+            case frames.PUSH_PROMISE:
                 raise ProtocolError("the server pushes, which it was told not to")
-            case 6:  # PING
+            case frames.PING:
                 if flags & ACK:
                     events.append(Pong())
                 else:
-                    self._out.append(_frame(PING, ACK, 0, payload))
-            case 7:  # GOAWAY
+                    self._out.append(frame(frames.PING, ACK, 0, payload))
+            case frames.GOAWAY:
                 text = payload[8:].decode(errors="replace")
-                events.append(GoAway(_word(payload) & WINDOW_MAX, _word(payload[4:]), text))
-            case 8:  # WINDOW_UPDATE
-                self._extend_window(stream_id, _word(payload) & WINDOW_MAX)
+                events.append(GoAway(frames.uint31(payload), frames.uint32(payload[4:]), text))
+            case frames.WINDOW_UPDATE:
+                self._extend_window(stream_id, frames.uint31(payload))
 
     def _finish_block(self, flags: int, events: list[Event]) -> None:
         if not flags & END_HEADERS:
@@ -266,25 +268,23 @@ class Session:
 
     def _consume_connection(self, size: int) -> None:
         self._consumed += size
-        if self._consumed >= WINDOW_MAX // 2:
-            self._out.append(_frame(WINDOW_UPDATE, 0, 0, _WORD.pack(self._consumed)))
+        if self._consumed >= WINDOW_LARGEST // 2:
+            self._out.append(frames.window_update(0, self._consumed))
             self._consumed = 0
 
     def _apply_settings(self, payload: bytes) -> None:
-        if len(payload) % 6:
-            raise ProtocolError("settings of a wrong length")
-        for name, value in struct.iter_unpack(">HL", payload):
-            if name == STREAMS_MAX:
+        for name, value in frames.setting_pairs(payload):
+            if name == frames.MAX_CONCURRENT_STREAMS:
                 self.streams_max = value
-            elif name == HEADER_TABLE:
+            elif name == frames.HEADER_TABLE_SIZE:
                 self._table_update = NO_TABLE
-            elif name == FRAME_MAX:
+            elif name == frames.MAX_FRAME_SIZE:
                 self._frame_max = value
-            elif name == INITIAL_WINDOW:
+            elif name == frames.INITIAL_WINDOW_SIZE:
                 change, self._stream_window = value - self._stream_window, value
                 for stream in self._streams.values():
                     stream.window += change
-        self._out.append(_frame(SETTINGS, ACK, 0))
+        self._out.append(frame(frames.SETTINGS, ACK, 0))
         self._flush_all()
 
     def _extend_window(self, stream_id: int, size: int) -> None:
@@ -307,28 +307,15 @@ class Session:
             if not size and payload:
                 return
             is_last = size == len(payload) and len(stream.unsent) == 1
-            self._out.append(_frame(DATA, END_STREAM if is_last and stream.ends else 0, stream_id, payload[:size]))
+            self._out.append(
+                frame(frames.DATA, END_STREAM if is_last and stream.ends else 0, stream_id, payload[:size])
+            )
             self._window -= size
             stream.window -= size
             if size == len(payload):
                 stream.unsent.popleft()
             else:
                 stream.unsent[0] = payload[size:]
-
-
-def _unpadded(flags: int, payload: bytes) -> bytes:
-    if not flags & PADDED:
-        return payload
-    if not payload or payload[0] >= len(payload):
-        raise ProtocolError("padding longer than its frame")
-    return payload[1 : len(payload) - payload[0]]
-
-
-def _word(payload: bytes) -> int:
-    if len(payload) < _WORD.size:
-        raise ProtocolError("a frame is too short")
-    number: int = _WORD.unpack_from(payload)[0]
-    return number
 
 
 def _foreign(start: bytes) -> str:

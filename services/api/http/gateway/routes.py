@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from quorate.api.http.gateway.json_codec import Decoder, Write, encoder
-from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
+from quorate.proto.methods import METHODS
 
 PATHS: Final = {
     "/v3/kv/range": "/etcdserverpb.KV/Range",
@@ -104,14 +104,4 @@ class Codec:
         return self.write(self.response.FromString(response))
 
 
-def _routes() -> dict[str, Route]:
-    methods = {
-        f"/{service.full_name}/{method.name}": method
-        for file in (rpc_pb2, v3lock_pb2, v3election_pb2)
-        for service in file.DESCRIPTOR.services_by_name.values()
-        for method in service.methods
-    }
-    return {path: Route(path, method, methods[method]) for path, method in PATHS.items()}
-
-
-ROUTES: Final = _routes()
+ROUTES: Final = {path: Route(path, method, METHODS[method]) for path, method in PATHS.items()}
