@@ -100,6 +100,17 @@ class Group(_ShortHelp, cobra.Group):
         super().__init__(*args, **rest)
         self.params = [*self.params, *GLOBAL]
 
+    def subcommand(
+        self, usage: str, *parameters: click.Parameter, name: str | None = None
+    ) -> Callable[[Callable[..., None]], Command]:
+        """Make a command as `command` does, and add it to this group."""
+
+        def add(function: Callable[..., None]) -> Command:
+            self.add_command(made := command(usage, *parameters, name=name)(function))
+            return made
+
+        return add
+
     def full_name(self, ctx: click.Context, word: str) -> str:
         """Failure with a suggestion if there is no such command."""
         name, known, path = super().full_name(ctx, word), self.list_commands(ctx), ctx.command_path

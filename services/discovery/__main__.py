@@ -16,8 +16,7 @@ from typing import Any
 from quorate.consensus.log.segments import segment_paths
 from quorate.consensus.members.membership import derive_member_id
 from quorate.discovery import records, registry, v2, v3
-from quorate.discovery.failures import DiscoveryFailed
-from quorate.discovery.registry import Registry
+from quorate.discovery.registry import DiscoveryFailed, Registry
 from quorate.node import launch, logs
 from quorate.node.launcher import run_directory
 from quorate.node.places import CONFIG_VARIABLE, RUN_LOCK_VARIABLE

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from typing import Final
 
-from quorate.discovery.failures import DiscoveryFailed
+from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import logs, srv
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config

@@ -11,15 +11,27 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Final, Protocol, TypeVar
 
-from quorate.discovery.failures import FULL, INVALID_URL, SIZE_BAD, DiscoveryFailed, ServiceLost
 from quorate.node import logs
 from quorate.node.settings import flags
 from quorate.node.settings.config import parse_members
 
+SIZE_NOT_FOUND: Final = "discovery: size key not found"
+SIZE_BAD: Final = "discovery: size key is bad"
+FULL: Final = "discovery: cluster is full"
+DUPLICATE: Final = "discovery: found duplicate id"
+INVALID_URL: Final = "discovery: invalid peer URL"
 log = logs.named("discovery")
 T = TypeVar("T")
 
 BACKOFF_EXPONENT_MAX: Final = 8  # etcd: the pause doubles up to 256 s
+
+
+class DiscoveryFailed(Exception):
+    """The discovery failed for good: no cluster will be formed. The message is one sentence."""
+
+
+class ServiceLost(Exception):
+    """The discovery service gave no valid answer; a later attempt may succeed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,7 @@ from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import OpenerDirector, ProxyHandler, Request, build_opener
 
-from quorate.discovery.failures import DUPLICATE, SIZE_NOT_FOUND, DiscoveryFailed, ServiceLost
-from quorate.discovery.registry import Listing, Registered
+from quorate.discovery.registry import DUPLICATE, SIZE_NOT_FOUND, DiscoveryFailed, Listing, Registered, ServiceLost
 
 REQUEST_S: Final = 5.0
 WATCH_S: Final = 300.0

@@ -8,8 +8,7 @@ from quorate.client.aio import AsyncClient
 from quorate.client.endpoints import ChannelOptions
 from quorate.client.errors import EtcdError
 from quorate.client.tls import TlsFiles
-from quorate.discovery.failures import SIZE_NOT_FOUND, DiscoveryFailed, ServiceLost
-from quorate.discovery.registry import Listing, Registered
+from quorate.discovery.registry import SIZE_NOT_FOUND, DiscoveryFailed, Listing, Registered, ServiceLost
 from quorate.node.settings.config import Config
 from quorate.proto.kv_pb2 import Event, KeyValue
 

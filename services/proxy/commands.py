@@ -113,7 +113,7 @@ DIALLING: Final = (
     _flag("--dial-keepalive-timeout", "20s", "Time for the answer to such a probe.", DURATION),
     _flag("--permit-without-stream", False, "Probe also while there is no call."),
 )
-IDENTITY: Final = (
+FEATURES: Final = (
     _flag("--namespace", "", "Prefix added to every key of every client."),
     _flag("--advertise-client-url", "127.0.0.1:23790", "Address told to clients and registered."),
     _flag("--resolver-prefix", "", "Prefix of the keys under which proxies register."),
@@ -129,7 +129,7 @@ IDENTITY: Final = (
 )
 
 
-@grpc_proxy_group.command("start", params=[*LISTENING, *DIALLING, *IDENTITY])
+@grpc_proxy_group.command("start", params=[*LISTENING, *DIALLING, *FEATURES])
 def start_grpc_proxy(**given: Any) -> None:
     """Forward calls to members that answer."""
     try:

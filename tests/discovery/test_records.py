@@ -5,7 +5,7 @@ import pytest
 
 from harness.fakes.dns import Records, name_server
 from quorate.discovery import records
-from quorate.discovery.failures import DiscoveryFailed
+from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import srv
 from quorate.node.settings.config import Config
 

@@ -6,8 +6,16 @@ from dataclasses import dataclass, field
 import pytest
 
 from quorate.discovery import registry
-from quorate.discovery.failures import FULL, INVALID_URL, SIZE_BAD, SIZE_NOT_FOUND, DiscoveryFailed, ServiceLost
-from quorate.discovery.registry import Listing, Registered
+from quorate.discovery.registry import (
+    FULL,
+    INVALID_URL,
+    SIZE_BAD,
+    SIZE_NOT_FOUND,
+    DiscoveryFailed,
+    Listing,
+    Registered,
+    ServiceLost,
+)
 
 
 @dataclass

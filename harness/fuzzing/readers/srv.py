@@ -17,7 +17,7 @@ import dns.resolver
 
 from harness.fuzzing.octets import Octets
 from quorate.discovery import records
-from quorate.discovery.failures import DiscoveryFailed
+from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import srv
 from quorate.node.settings.config import Config
 from quorate.node.srv import NoRecords

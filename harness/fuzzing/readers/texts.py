@@ -18,7 +18,7 @@ from quorate.ctl.failures import Failure
 from quorate.ctl.files import cfssl
 from quorate.ctl.keys import txn
 from quorate.discovery import registry, v2
-from quorate.discovery.failures import DiscoveryFailed, ServiceLost
+from quorate.discovery.registry import DiscoveryFailed, ServiceLost
 from quorate.node.settings import flags, go_values, sources, validation
 from quorate.node.settings.flags import HelpRequested, UsageError
 from quorate.node.settings.sources import Conflict

@@ -1,21 +1,18 @@
 """`alarm`: list and disarm."""
 
-import click
+from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
 
-
-@click.group(cls=Group)
-def alarm() -> None:
-    """Alarm related commands."""
+alarm: Final = Group("alarm", help="Alarm related commands.")
 
 
-@command("", name="list")
+@alarm.subcommand("", name="list")
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all alarms."""
     if words:
@@ -24,7 +21,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     printer.alarms(settings.call(methods.ALARM, rpc.AlarmRequest()))
 
 
-@command("")
+@alarm.subcommand("")
 def disarm(settings: Settings, words: tuple[str, ...]) -> None:
     """Disarm all alarms."""
     if words:
@@ -39,7 +36,3 @@ async def _disarm_all(connection: Connection) -> rpc.AlarmResponse:
         request = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=found.memberID, alarm=found.alarm)
         disarmed.alarms.extend((await connection.call(methods.ALARM, request)).alarms)
     return disarmed
-
-
-alarm.add_command(list_)
-alarm.add_command(disarm)

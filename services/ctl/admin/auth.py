@@ -1,11 +1,11 @@
 """`auth`: enable, disable and status."""
 
-import click
+from typing import Final
 
 from quorate.client import errors, methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
@@ -13,9 +13,7 @@ from quorate.proto import rpc_pb2 as rpc
 ROOT_ROLE_MISSING = "etcdserver: root user does not have root role"
 
 
-@click.group(cls=Group)
-def auth() -> None:
-    """Enable or disable authentication."""
+auth: Final = Group("auth", help="Enable or disable authentication.")
 
 
 def _no_words(words: tuple[str, ...], name: str) -> None:
@@ -23,7 +21,7 @@ def _no_words(words: tuple[str, ...], name: str) -> None:
         raise bad_arguments(f"auth {name} command does not accept any arguments")
 
 
-@command("")
+@auth.subcommand("")
 def enable(settings: Settings, words: tuple[str, ...]) -> None:
     """Check users from now on; root gets the role root when it does not have it."""
     _no_words(words, "enable")
@@ -46,7 +44,7 @@ async def _enable(connection: Connection) -> rpc.AuthEnableResponse:
     return await connection.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
 
 
-@command("")
+@auth.subcommand("")
 def disable(settings: Settings, words: tuple[str, ...]) -> None:
     """Let everybody in."""
     _no_words(words, "disable")
@@ -55,13 +53,9 @@ def disable(settings: Settings, words: tuple[str, ...]) -> None:
     printer.done("Authentication Disabled", answer)
 
 
-@command("")
+@auth.subcommand("")
 def status(settings: Settings, words: tuple[str, ...]) -> None:
     """Tell whether users are checked."""
     _no_words(words, "status")
     printer = settings.printer()
     printer.auth_status(settings.call(methods.AUTH_STATUS, rpc.AuthStatusRequest()))
-
-
-for one in (enable, disable, status):
-    auth.add_command(one)

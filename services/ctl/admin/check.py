@@ -8,12 +8,10 @@ import time
 from dataclasses import dataclass, field
 from typing import Final
 
-import click
-
 from quorate.client import methods
 from quorate.client.aio import AsyncClient, client_of
 from quorate.ctl import go_text
-from quorate.ctl.commands import PROGRAM, Group, command
+from quorate.ctl.commands import PROGRAM, Group
 from quorate.ctl.failures import BAD_FEATURE, ERROR, INVALID_INPUT, Failure
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -33,9 +31,7 @@ NAMES: Final = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
 MEMORY: Final = re.compile(rb"^process_resident_memory_bytes (\S+)", re.MULTILINE)
 
 
-@click.group(cls=Group)
-def check() -> None:
-    """Check properties of a cluster."""
+check: Final = Group("check", help="Check properties of a cluster.")
 
 
 @dataclass(slots=True)
@@ -93,7 +89,7 @@ async def _clean_up(client: AsyncClient, prefix: str, compact: bool, defrag: boo
             line(f"Defragmented {endpoint}")
 
 
-@command(
+@check.subcommand(
     "",
     text("--load", default="s", help="workload: s(small), m(medium), l(large), xl(xLarge)"),
     text("--prefix", default="/etcdctl-check-perf/", help="The prefix for writing the performance check's keys."),
@@ -148,7 +144,7 @@ def verdict(seconds: list[float], took_s: float, wanted: float) -> bool:
     return passed
 
 
-@command(
+@check.subcommand(
     "",
     text("--load", default="s", help="workload: s(small), m(medium), l(large), xl(xLarge)"),
     text("--prefix", default="/etcdctl-check-datascale/", help="The prefix for writing the datascale check's keys."),
@@ -201,7 +197,3 @@ def _memory_bytes(endpoint: str) -> float:
     except OSError:
         return 0.0
     return float(found[1]) if found else 0.0
-
-
-check.add_command(perf)
-check.add_command(datascale)

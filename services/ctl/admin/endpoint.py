@@ -6,13 +6,12 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
-import click
-
 from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
+from quorate.client.methods import A, Method, Q
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group
 from quorate.ctl.failures import ERROR, Failure
 from quorate.ctl.flags import Switch, number
 from quorate.ctl.output.printers import EndpointHash, EndpointHealth, EndpointStatus, name_of
@@ -24,9 +23,7 @@ DENIED: Final = "etcdserver: permission denied"
 CLUSTER: Final = "use all endpoints from the cluster member list"
 
 
-@click.group(cls=Group)
-def endpoint() -> None:
-    """Endpoint related commands."""
+endpoint: Final = Group("endpoint", help="Endpoint related commands.")
 
 
 def endpoints_of(settings: Settings, cluster: bool) -> Sequence[str]:
@@ -53,7 +50,7 @@ def each(settings: Settings, endpoints: Sequence[str], query: Callable[[str, Con
     return complete(together())
 
 
-@command("", Switch("--cluster", help=CLUSTER))
+@endpoint.subcommand("", Switch("--cluster", help=CLUSTER))
 def health(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
     """Tell whether endpoints answer a linearizable read and have no alarms."""
     endpoints = endpoints_of(settings, cluster)
@@ -82,10 +79,21 @@ async def _health(endpoint: str, connection: Connection) -> EndpointHealth:
     return EndpointHealth(endpoint, not error, took, error)
 
 
-def _answered(found: list[tuple[str, T | EtcdError]], what: str) -> tuple[list[tuple[str, T]], EtcdError | None]:
-    answered: list[tuple[str, T]] = []
+def _answers(
+    settings: Settings, cluster: bool, method: Method[Q, A], request: Q, what: str
+) -> tuple[list[tuple[str, A]], EtcdError | None]:
+    """The answers of the endpoints to one call, and the last error. Each error is printed."""
+
+    async def query(endpoint: str, connection: Connection) -> tuple[str, A | EtcdError]:
+        try:
+            await sign_in(connection)
+            return endpoint, await connection.call(method, request)
+        except EtcdError as error:
+            return endpoint, error
+
+    answered: list[tuple[str, A]] = []
     last = None
-    for where, answer in found:
+    for where, answer in each(settings, endpoints_of(settings, cluster), query):
         if isinstance(answer, EtcdError):
             print(f"Failed to get the {what} of endpoint {where} ({answer.text})", file=sys.stderr)
             last = answer
@@ -94,46 +102,28 @@ def _answered(found: list[tuple[str, T | EtcdError]], what: str) -> tuple[list[t
     return answered, last
 
 
-@command("", Switch("--cluster", help=CLUSTER))
+@endpoint.subcommand("", Switch("--cluster", help=CLUSTER))
 def status(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
     """Print what endpoints say of themselves.
 
     The simple format lists: endpoint, ID, version, storage version, db size, in use, percentage not in use, quota, is
     leader, is learner, raft term, raft index, raft applied index, errors, downgrade target version, downgrade enabled.
     """
-
-    async def query(endpoint: str, connection: Connection) -> tuple[str, rpc.StatusResponse | EtcdError]:
-        try:
-            await sign_in(connection)
-            return endpoint, await connection.call(methods.STATUS, rpc.StatusRequest())
-        except EtcdError as error:
-            return endpoint, error
-
     printer = settings.printer()
-    answered, failed = _answered(each(settings, endpoints_of(settings, cluster), query), "status")
+    answered, failed = _answers(settings, cluster, methods.STATUS, rpc.StatusRequest(), "status")
     printer.status([EndpointStatus(where, answer) for where, answer in answered])
     if failed is not None:
         raise Failure("", ERROR)
 
 
-@command("", Switch("--cluster", help=CLUSTER), number("--rev", help="maximum revision to hash (default: latest)"))
+@endpoint.subcommand(
+    "", Switch("--cluster", help=CLUSTER), number("--rev", help="maximum revision to hash (default: latest)")
+)
 def hashkv(settings: Settings, words: tuple[str, ...], cluster: bool, rev: int) -> None:
     """Print the checksum of each endpoint's keys and their history."""
-
-    async def query(endpoint: str, connection: Connection) -> tuple[str, rpc.HashKVResponse | EtcdError]:
-        try:
-            await sign_in(connection)
-            return endpoint, await connection.call(methods.HASH_KV, rpc.HashKVRequest(revision=rev))
-        except EtcdError as error:
-            return endpoint, error
-
     printer = settings.printer()
-    answered, failed = _answered(each(settings, endpoints_of(settings, cluster), query), "hash")
+    answered, failed = _answers(settings, cluster, methods.HASH_KV, rpc.HashKVRequest(revision=rev), "hash")
     if answered or failed is None:
         printer.hashes([EndpointHash(where, answer) for where, answer in answered])
     if failed is not None:
         raise Failure(failed.text)
-
-
-for one in (health, status, hashkv):
-    endpoint.add_command(one)

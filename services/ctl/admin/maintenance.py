@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from typing import Final
 
 import click
 
@@ -92,9 +93,7 @@ async def _leader(settings: Settings) -> tuple[int, str]:
     raise bad_arguments(f"no leader endpoint given at [{' '.join(endpoints)}]")
 
 
-@click.group(cls=Group)
-def downgrade() -> None:
-    """Prepare the cluster for an older version."""
+downgrade: Final = Group("downgrade", help="Prepare the cluster for an older version.")
 
 
 def _run_downgrade(
@@ -111,23 +110,19 @@ def _run_downgrade(
     printer.done(f"Downgrade {what} success, cluster version {answer.version}", answer)
 
 
-@command("<target version>")
+@downgrade.subcommand("<target version>")
 def validate(settings: Settings, words: tuple[str, ...]) -> None:
     """Tell whether the cluster can go to a version, X.Y."""
     _run_downgrade(settings, "validate", DowngradeRequest.VALIDATE, words)
 
 
-@command("<target version>")
+@downgrade.subcommand("<target version>")
 def enable(settings: Settings, words: tuple[str, ...]) -> None:
     """Begin to go to a version, X.Y."""
     _run_downgrade(settings, "enable", DowngradeRequest.ENABLE, words)
 
 
-@command("")
+@downgrade.subcommand("")
 def cancel(settings: Settings, words: tuple[str, ...]) -> None:
     """Stay with the version there is."""
     _run_downgrade(settings, "cancel", DowngradeRequest.CANCEL, words)
-
-
-for one in (validate, enable, cancel):
-    downgrade.add_command(one)

@@ -1,15 +1,12 @@
 """`member`: list, add, remove, update and promote."""
 
-from typing import Any, TypeVar
-
-import click
-from google.protobuf.message import Message
+from typing import Any, Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.client.methods import Method
+from quorate.client.methods import Method, Q
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -17,12 +14,7 @@ from quorate.ctl.settings import Settings
 from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
 
-Q = TypeVar("Q", bound=Message)
-
-
-@click.group(cls=Group)
-def member() -> None:
-    """Membership related commands."""
+member: Final = Group("member", help="Membership related commands.")
 
 
 def parse_member_id(words: tuple[str, ...]) -> int:
@@ -35,7 +27,7 @@ def parse_member_id(words: tuple[str, ...]) -> int:
         raise bad_arguments(f"bad member ID arg ({error}), expecting ID in Hex") from None
 
 
-@command("", text("--consistency", default="l", help="Linearizable(l) or Serializable(s)"), name="list")
+@member.subcommand("", text("--consistency", default="l", help="Linearizable(l) or Serializable(s)"), name="list")
 def list_(settings: Settings, words: tuple[str, ...], consistency: str) -> None:
     """List all members: ID, status, name, peer addresses, client addresses, is learner."""
     if consistency not in ("l", "s"):
@@ -55,7 +47,7 @@ def _peer_urls(given: str) -> list[str]:
         raise Failure(str(error)) from None
 
 
-@command(
+@member.subcommand(
     "<name>",
     text("--peer-urls", help="comma separated peer URLs for the new member."),
     Switch("--learner", help="indicates if the new member is raft learner"),
@@ -98,14 +90,14 @@ def _change(settings: Settings, method: Method[Q, Any], request: Q, done: str, m
     printer.member_change(done, member_id, settings.call(method, request))
 
 
-@command("<member id>")
+@member.subcommand("<member id>")
 def remove(settings: Settings, words: tuple[str, ...]) -> None:
     """Remove a member."""
     member_id = parse_member_id(words)
     _change(settings, methods.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=member_id), "removed from", member_id)
 
 
-@command("<member id>", text("--peer-urls", help="comma separated peer URLs for the updated member."))
+@member.subcommand("<member id>", text("--peer-urls", help="comma separated peer URLs for the updated member."))
 def update(settings: Settings, words: tuple[str, ...], peer_urls: str) -> None:
     """Give a member other peer URLs."""
     member_id = parse_member_id(words)
@@ -113,12 +105,8 @@ def update(settings: Settings, words: tuple[str, ...], peer_urls: str) -> None:
     _change(settings, methods.MEMBER_UPDATE, request, "updated in", member_id)
 
 
-@command("<member id>")
+@member.subcommand("<member id>")
 def promote(settings: Settings, words: tuple[str, ...]) -> None:
     """Let a learner vote."""
     member_id = parse_member_id(words)
     _change(settings, methods.MEMBER_PROMOTE, rpc.MemberPromoteRequest(ID=member_id), "promoted in", member_id)
-
-
-for one in (list_, add, remove, update, promote):
-    member.add_command(one)

@@ -1,12 +1,11 @@
 """`role`: add, delete, get, list, grant-permission and revoke-permission."""
 
 import os
-
-import click
+from typing import Final
 
 from quorate.client import methods
 from quorate.client.ranges import FROM_KEY, prefix_range
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.settings import Settings
@@ -16,9 +15,7 @@ from quorate.proto.auth_pb2 import Permission
 FROM_KEY_HELP = "keys that are greater than or equal to the given key using byte compare"
 
 
-@click.group(cls=Group)
-def role() -> None:
-    """Role related commands."""
+role: Final = Group("role", help="Role related commands.")
 
 
 def _name(words: tuple[str, ...], command_name: str) -> str:
@@ -41,7 +38,7 @@ def _interval(words: tuple[str, ...], prefix: bool, from_key: bool) -> tuple[byt
     return key, FROM_KEY if from_key else b""
 
 
-@command("<role>")
+@role.subcommand("<role>")
 def add(settings: Settings, words: tuple[str, ...]) -> None:
     """Add a role."""
     name = _name(words, "add")
@@ -50,7 +47,7 @@ def add(settings: Settings, words: tuple[str, ...]) -> None:
     printer.done(f"Role {name} created", settings.call(methods.ROLE_ADD, request))
 
 
-@command("<role>")
+@role.subcommand("<role>")
 def delete(settings: Settings, words: tuple[str, ...]) -> None:
     """Delete a role."""
     name = _name(words, "delete")
@@ -59,7 +56,7 @@ def delete(settings: Settings, words: tuple[str, ...]) -> None:
     printer.done(f"Role {name} deleted", settings.call(methods.ROLE_DELETE, request))
 
 
-@command("<role>")
+@role.subcommand("<role>")
 def get(settings: Settings, words: tuple[str, ...]) -> None:
     """Tell what a role permits."""
     name = _name(words, "get")
@@ -68,7 +65,7 @@ def get(settings: Settings, words: tuple[str, ...]) -> None:
     printer.role_get(name, settings.call(methods.ROLE_GET, request))
 
 
-@command("", name="list")
+@role.subcommand("", name="list")
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all roles."""
     if words:
@@ -78,7 +75,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     printer.names(answer.roles, answer)
 
 
-@command(
+@role.subcommand(
     "<role> read|write|readwrite <key> [endkey]",
     Switch("--prefix", help="grant a prefix permission"),
     Switch("--from-key", help=f"grant a permission of {FROM_KEY_HELP}"),
@@ -98,7 +95,7 @@ def grant_permission(settings: Settings, words: tuple[str, ...], prefix: bool, f
     printer.done(f"Role {name} updated", answer)
 
 
-@command(
+@role.subcommand(
     "<role> <key> [endkey]",
     Switch("--prefix", help="revoke a prefix permission"),
     Switch("--from-key", help=f"revoke a permission of {FROM_KEY_HELP}"),
@@ -120,7 +117,3 @@ def _shown(key: bytes, range_end: bytes) -> str:
     if not range_end:
         return f"key {start}"
     return f"range [{start}, <open ended>" if range_end == FROM_KEY else f"range [{start}, {end})"
-
-
-for one in (add, delete, get, list_, grant_permission, revoke_permission):
-    role.add_command(one)

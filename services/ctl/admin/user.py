@@ -2,12 +2,11 @@
 
 import getpass
 import sys
-
-import click
+from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -16,10 +15,7 @@ from quorate.ctl.settings import Settings, prompt_password
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.auth_pb2 import UserAddOptions
 
-
-@click.group(cls=Group)
-def user() -> None:
-    """User related commands."""
+user: Final = Group("user", help="User related commands.")
 
 
 def _name(words: tuple[str, ...], command_name: str) -> str:
@@ -41,7 +37,7 @@ def new_password(name: str, interactive: bool) -> str:
     return first
 
 
-@command(
+@user.subcommand(
     "<name>[:<password>]",
     Switch("--interactive", default=True, help="ask for the password; else read it from stdin [true]"),
     text("--new-user-password", help="Supply password from the command line flag"),
@@ -67,7 +63,7 @@ def add(
     printer.done(f"User {name} created", settings.call(methods.USER_ADD, request))
 
 
-@command("<name>")
+@user.subcommand("<name>")
 def delete(settings: Settings, words: tuple[str, ...]) -> None:
     """Delete a user."""
     name = _name(words, "delete")
@@ -76,7 +72,7 @@ def delete(settings: Settings, words: tuple[str, ...]) -> None:
     printer.done(f"User {name} deleted", settings.call(methods.USER_DELETE, request))
 
 
-@command("<name>", Switch("--detail", help="Show permissions of roles granted to the user"))
+@user.subcommand("<name>", Switch("--detail", help="Show permissions of roles granted to the user"))
 def get(settings: Settings, words: tuple[str, ...], detail: bool) -> None:
     """Tell a user's roles, with `--detail` what they permit."""
     name = _name(words, "get")
@@ -99,7 +95,7 @@ async def _roles(connection: Connection, name: str) -> list[tuple[str, rpc.AuthR
     return [(role, await connection.call(methods.ROLE_GET, rpc.AuthRoleGetRequest(role=role))) for role in found.roles]
 
 
-@command("", name="list")
+@user.subcommand("", name="list")
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all users."""
     if words:
@@ -109,7 +105,9 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     printer.names(answer.users, answer)
 
 
-@command("<name>", Switch("--interactive", default=True, help="ask for the password; else read it from stdin [true]"))
+@user.subcommand(
+    "<name>", Switch("--interactive", default=True, help="ask for the password; else read it from stdin [true]")
+)
 def passwd(settings: Settings, words: tuple[str, ...], interactive: bool) -> None:
     """Change a user's password."""
     name = _name(words, "passwd")
@@ -119,7 +117,7 @@ def passwd(settings: Settings, words: tuple[str, ...], interactive: bool) -> Non
     printer.done("Password updated", settings.call(methods.USER_CHANGE_PASSWORD, request))
 
 
-@command("<name> <role>")
+@user.subcommand("<name> <role>")
 def grant_role(settings: Settings, words: tuple[str, ...]) -> None:
     """Give a user a role."""
     if len(words) != 2:
@@ -131,7 +129,7 @@ def grant_role(settings: Settings, words: tuple[str, ...]) -> None:
     printer.done(f"Role {role} is granted to user {name}", answer)
 
 
-@command("<name> <role>")
+@user.subcommand("<name> <role>")
 def revoke_role(settings: Settings, words: tuple[str, ...]) -> None:
     """Take a role from a user."""
     if len(words) != 2:
@@ -141,7 +139,3 @@ def revoke_role(settings: Settings, words: tuple[str, ...]) -> None:
     request = rpc.AuthUserRevokeRoleRequest(name=name, role=role)
     answer = settings.call(methods.USER_REVOKE_ROLE, request)
     printer.done(f"Role {role} is revoked from user {name}", answer)
-
-
-for one in (add, delete, get, list_, passwd, grant_role, revoke_role):
-    user.add_command(one)

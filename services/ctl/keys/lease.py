@@ -5,14 +5,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-import click
-
 from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError, LeaseExpiredError
 from quorate.client.lease import renew
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group
 from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.output.printers import Printer, line
@@ -22,9 +20,7 @@ from quorate.proto import rpc_pb2 as rpc
 RETRY_S: Final = 0.5
 
 
-@click.group(cls=Group)
-def lease() -> None:
-    """Lease related commands."""
+lease: Final = Group("lease", help="Lease related commands.")
 
 
 def parse_lease_id(text: str) -> int:
@@ -35,7 +31,7 @@ def parse_lease_id(text: str) -> int:
         raise bad_arguments(f"bad lease ID arg ({error}), expecting ID in Hex") from None
 
 
-@command("<ttl>")
+@lease.subcommand("<ttl>")
 def grant(settings: Settings, words: tuple[str, ...]) -> None:
     """Create a lease of so many seconds."""
     if len(words) != 1:
@@ -61,7 +57,7 @@ def _trying(what: str) -> Iterator[None]:
         raise
 
 
-@command("<lease id>")
+@lease.subcommand("<lease id>")
 def revoke(settings: Settings, words: tuple[str, ...]) -> None:
     """Delete a lease and its keys."""
     if len(words) != 1:
@@ -73,7 +69,7 @@ def revoke(settings: Settings, words: tuple[str, ...]) -> None:
     printer.revoke(lease_id, answer)
 
 
-@command("<lease id>", Switch("--keys", help="Get keys attached to this lease"))
+@lease.subcommand("<lease id>", Switch("--keys", help="Get keys attached to this lease"))
 def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
     """Tell how long a lease has left."""
     if len(words) != 1:
@@ -84,14 +80,16 @@ def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
     printer.time_to_live(answer, keys)
 
 
-@command("", name="list")
+@lease.subcommand("", name="list")
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all leases."""
     printer = settings.printer()
     printer.leases(settings.listing(methods.LEASE_LEASES, rpc.LeaseLeasesRequest()))
 
 
-@command("<lease id>", Switch("--once", help="Resets the keep-alive time to its original value and exits immediately"))
+@lease.subcommand(
+    "<lease id>", Switch("--once", help="Resets the keep-alive time to its original value and exits immediately")
+)
 def keep_alive(settings: Settings, words: tuple[str, ...], once: bool) -> None:
     """Renew a lease until it is gone, or once."""
     if len(words) != 1:
@@ -120,7 +118,3 @@ async def _renew(connection: Connection, lease_id: int, printer: Printer) -> Non
             continue
         printer.keep_alive(answer)
         await asyncio.sleep(answer.TTL / 3)
-
-
-for one in (grant, revoke, timetolive, list_, keep_alive):
-    lease.add_command(one)
