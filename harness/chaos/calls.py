@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from harness.callers.rpc import method_of
-from harness.chaos.users import Person
+from harness.chaos.users import User
 from quorate.proto import rpc_pb2
 
 OPTIONS: Final = [
@@ -26,9 +26,9 @@ OPTIONS: Final = [
 class AsyncCaller:
     """Calls methods of one endpoint by name, such as `KV/Put`. `grpc.RpcError` carries the server's code and text."""
 
-    def __init__(self, endpoint: str, person: Person) -> None:
+    def __init__(self, endpoint: str, user: User) -> None:
         self.endpoint = endpoint
-        self.person = person
+        self.user = user
         self._channel = grpc.aio.insecure_channel(endpoint, options=OPTIONS)
         self._unary: dict[str, Any] = {}
 
@@ -43,12 +43,12 @@ class AsyncCaller:
 
     async def unary(self, name: str, request: Message, timeout_s: float) -> Any:
         """The answer to one call."""
-        await self.person.come_in(self.login, timeout_s)
-        token = self.person.token
+        await self.user.log_in(self.login, timeout_s)
+        token = self.user.token
         try:
-            return await self._called(name)(request, timeout=timeout_s, metadata=self.person.metadata)
+            return await self._called(name)(request, timeout=timeout_s, metadata=self.user.metadata)
         except grpc.aio.AioRpcError as error:
-            self.person.refused(token, error.details() or "")
+            self.user.refused(token, error.details() or "")
             raise
 
     async def login(self, request: rpc_pb2.AuthenticateRequest, timeout_s: float) -> Any:
@@ -58,13 +58,13 @@ class AsyncCaller:
     def stream(self, name: str, requests: AsyncIterator[Message] | Iterable[Message], timeout_s: float | None) -> Any:
         """A bidirectional stream: iterate it for the answers, and end it with `cancel()`."""
         path, serialize, parse = _described(name)
-        metadata = self.person.metadata
+        metadata = self.user.metadata
         return self._channel.stream_stream(path, serialize, parse)(requests, timeout=timeout_s, metadata=metadata)
 
     def told(self, name: str, request: Message, timeout_s: float) -> Any:
         """A call with one request and a stream of answers."""
         path, serialize, parse = _described(name)
-        metadata = self.person.metadata
+        metadata = self.user.metadata
         return self._channel.unary_stream(path, serialize, parse)(request, timeout=timeout_s, metadata=metadata)
 
     def _called(self, name: str) -> Any:

@@ -24,7 +24,7 @@ from harness.chaos.calls import AsyncCaller
 from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.links import Network
 from harness.chaos.starts import PASSING, Situation, Starts
-from harness.chaos.users import Person
+from harness.chaos.users import User
 from harness.chaos.verdicts import Late
 from harness.nodes import processes, servers
 from harness.nodes.servers import HOST, Node
@@ -95,7 +95,7 @@ class Users:
 
 
 @dataclass(slots=True)
-class Battlefield:
+class ChaosCluster:
     """A cluster with its proxies, disks and findings."""
 
     seed: int
@@ -189,19 +189,19 @@ class Battlefield:
                     await asyncio.sleep(POLL_S)
             self.network.know(status.header.member_id, number)
 
-    async def watch_over(self) -> None:
+    async def supervise_all(self) -> None:
         """Restart nodes that end by themselves, as a service manager would. Never returns."""
         while True:
             await asyncio.sleep(0.2)
             for node in self.nodes:
-                await self.look_after(node)
+                await self.supervise(node)
 
     def _situation(self, node: Member) -> Situation:
         others = [port for number, port in enumerate(self.network.ports) if self.nodes[number] is not node]
         is_full = any("ENOSPC" in why for why in node.stopped_by)
         return Situation(lambda: 0 if is_full else node.free_bytes(), others)
 
-    async def look_after(self, node: Member) -> None:
+    async def supervise(self, node: Member) -> None:
         """Restart the node if it has ended and no fault holds it."""
         process, starts = node.process, node.starts
         if process is None or node.busy.locked():
@@ -282,9 +282,9 @@ def _set_flags(members: list[Member], proxies: list[int], flags: tuple[str, ...]
 
 
 @asynccontextmanager
-async def battlefield(
+async def chaos_cluster(
     seed: int, size: int, disks: bool = True, product: servers.Product | None = None
-) -> AsyncIterator[Battlefield]:
+) -> AsyncIterator[ChaosCluster]:
     """A started cluster of this tree, or of another product. Afterwards everything is removed, except for its directory
     if there was a finding.
     """
@@ -300,9 +300,9 @@ async def battlefield(
     members = [Member(first, f"m{number}", directory) for number in range(size)]
     await network.open([member.peer_port for member in members])
     _set_flags(members, network.ports, flags)
-    root = Person("root")
+    root = User("root")
     callers = {member.name: AsyncCaller(member.endpoint, root) for member in members}
-    field_ = Battlefield(seed, directory, members, network, callers, knobs, today, users)
+    cluster = ChaosCluster(seed, directory, members, network, callers, knobs, today, users)
     try:
         for member in members:
             if disks and not why_no_disks():
@@ -313,39 +313,39 @@ async def battlefield(
             member.start()
         for member in members:
             await asyncio.to_thread(member.wait_ready, READY_WITHIN_S)
-        await field_.learn_names()
-        yield field_
+        await cluster.learn_names()
+        yield cluster
     finally:
-        await asyncio.to_thread(_clear_away, field_)
+        await asyncio.to_thread(_clear_away, cluster)
         for caller in callers.values():
             await caller.close()
         await network.close()
-        if not field_.findings:
+        if not cluster.findings:
             shutil.rmtree(directory, ignore_errors=True)
 
 
-def _clear_away(field_: Battlefield) -> None:
-    for member in field_.nodes:
+def _clear_away(cluster: ChaosCluster) -> None:
+    for member in cluster.nodes:
         member.kill()
         run_dir = member.data_dir / "run"
         if run_dir.is_symlink():
             shutil.rmtree(run_dir.resolve(), ignore_errors=True)
         if member.disk is not None:
-            if field_.findings:
+            if cluster.findings:
                 with suppress(OSError):
-                    shutil.copytree(member.data_dir, field_.directory / f"{member.name}.data", symlinks=True)
+                    shutil.copytree(member.data_dir, cluster.directory / f"{member.name}.data", symlinks=True)
             member.disk.unmount()
-            for image in field_.directory.glob(f"{member.name}.image*"):
+            for image in cluster.directory.glob(f"{member.name}.image*"):
                 image.unlink()
 
 
-async def until_ready(field: Battlefield, node: Member, within_s: float = READY_WITHIN_S) -> bool:
+async def until_ready(cluster: ChaosCluster, node: Member, within_s: float = READY_WITHIN_S) -> bool:
     """Whether the node accepted a put in time."""
     request = rpc_pb2.PutRequest(key=b"ready", value=b"1")
     deadline = time.monotonic() + within_s
     while time.monotonic() < deadline:
         try:
-            await field.callers[node.name].unary("KV/Put", request, within_s)
+            await cluster.callers[node.name].unary("KV/Put", request, within_s)
         except grpc.RpcError:
             await asyncio.sleep(POLL_S)
         else:

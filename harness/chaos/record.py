@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from harness.chaos.clients.watchers import joined
-from harness.chaos.cluster import Battlefield
+from harness.chaos.cluster import ChaosCluster
 from harness.checking.abandoned import Abandoned, Acknowledged, check_order, check_terms
 from harness.checking.checker import check
 from harness.checking.history import Change, Fate, Operation, Txn
@@ -89,9 +89,11 @@ class Record:
     judged_s: float = 0.0
 
     @classmethod
-    def made(cls, ground: Battlefield, clients: Clients, faults: Counter[str], seconds: float, lasted: float) -> Record:
+    def made(
+        cls, cluster: ChaosCluster, clients: Clients, faults: Counter[str], seconds: float, lasted: float
+    ) -> Record:
         log, seen_ns = joined(clients.collectors)
-        tenants = (*clients.lodgers, *clients.lockers)
+        tenants = (*clients.lease_holders, *clients.lockers)
         watchings = [w for watcher in (*clients.collectors, *clients.watchers) for w in watcher.done]
         history = History(
             [op for client in (*clients.registers, *clients.impatient) for op in client.operations],
@@ -104,15 +106,15 @@ class Record:
             watchings,
             log,
             seen_ns,
-            ground.compacted,
-            clients.warden.grants if clients.warden is not None else [],
+            cluster.compacted,
+            clients.administrator.grants if clients.administrator is not None else [],
             [visit for guest in clients.guests for visit in guest.visits],
             [write for client in clients.impatient for write in client.abandoned],
             [write for client in (*clients.registers, *clients.impatient) for write in client.acknowledged],
         )
         return cls(
-            ground.seed, len(ground.nodes), seconds, lasted, history, faults, clients.crowd.failures, ground.knobs,
-            ground.notes, list(ground.findings), ground.directory, clients.crowd.done, ground.rounds_served,
+            cluster.seed, len(cluster.nodes), seconds, lasted, history, faults, clients.crowd.failures, cluster.knobs,
+            cluster.notes, list(cluster.findings), cluster.directory, clients.crowd.done, cluster.rounds_served,
         )  # fmt: skip
 
     def judge(self) -> None:

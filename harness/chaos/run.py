@@ -15,7 +15,7 @@ import grpc
 from harness.chaos.calls import refusal
 from harness.chaos.clients.crowd import Crowd
 from harness.chaos.clients.workload import Clients
-from harness.chaos.cluster import Battlefield, battlefield
+from harness.chaos.cluster import ChaosCluster, chaos_cluster
 from harness.chaos.faults import file_damage, load, machines, maintenance, network, processes, starts
 from harness.chaos.faults.registry import FAULTS, Fault, NotNow
 from harness.chaos.links import Rule
@@ -45,68 +45,68 @@ async def run(
     `only` limits the faults to those whose names contain one of these words. Members of an `earlier` version are
     upgraded during the run.
     """
-    async with battlefield(seed, size, product=earlier) as ground:
-        clients = Clients.made(ground, seconds)
-        ground.compactable = lambda: clients.crowd.last_seen
+    async with chaos_cluster(seed, size, product=earlier) as cluster:
+        clients = Clients.made(cluster, seconds)
+        cluster.compactable = lambda: clients.crowd.last_seen
         faults: Counter[str] = Counter()
         async with asyncio.TaskGroup() as group:
-            watching = [group.create_task(ground.watch_over()), group.create_task(machines.watch_room(ground))]
+            watching = [group.create_task(cluster.supervise_all()), group.create_task(machines.watch_room(cluster))]
             collecting = [group.create_task(collector.run()) for collector in clients.collectors]
             began = time.monotonic()
-            working = [group.create_task(_without_excuse(ground, work)) for work in clients.work()]
+            working = [group.create_task(_without_excuse(cluster, work)) for work in clients.work()]
             if earlier is None:
-                serving = group.create_task(watch_service(ground))
-                await _break(ground, seconds, faults, only)
-                await _until_service_is_judged(ground)
+                serving = group.create_task(watch_service(cluster))
+                await _break(cluster, seconds, faults, only)
+                await _until_service_is_judged(cluster)
                 serving.cancel()
             else:  # version 0.1.0 breaks the rule of service
-                await asyncio.gather(_break(ground, seconds, faults, only), upgrade(ground, earlier, seconds, faults))
-            ground.network.heal()
-            await _served_again(ground, clients.crowd)
+                await asyncio.gather(_break(cluster, seconds, faults, only), upgrade(cluster, earlier, seconds, faults))
+            cluster.network.heal()
+            await _served_again(cluster, clients.crowd)
             clients.crowd.stopping.set()
             await asyncio.gather(*working)
             lasted = time.monotonic() - began
-            await _settle(ground, clients)
+            await _settle(cluster, clients)
             for task in (*watching, *collecting):
                 task.cancel()
-        _judge_failures(ground, clients)
-        record = Record.made(ground, clients, faults, seconds, lasted)
+        _judge_failures(cluster, clients)
+        record = Record.made(cluster, clients, faults, seconds, lasted)
         record.history.is_of_one_version = earlier is None
         for caller in clients.callers:
             await caller.close()
         await asyncio.to_thread(record.judge)
         if record.findings:
-            ground.findings = record.findings  # so that the directory is kept
+            cluster.findings = record.findings  # so that the directory is kept
         return record
 
 
-async def _without_excuse(ground: Battlefield, work: Coroutine[Any, Any, None]) -> None:
+async def _without_excuse(cluster: ChaosCluster, work: Coroutine[Any, Any, None]) -> None:
     """Run a client. Its own exception is a finding and does not end the run."""
     try:
         await work
     except Exception as error:  # any error: the other clients go on, and the history is still checked
-        ground.finding(f"a client failed: {error!r}")
+        cluster.finding(f"a client failed: {error!r}")
 
 
-async def _break(ground: Battlefield, seconds: float, faults: Counter[str], only: Sequence[str]) -> None:
+async def _break(cluster: ChaosCluster, seconds: float, faults: Counter[str], only: Sequence[str]) -> None:
     wanted = [fault for fault in FAULTS.values() if not only or any(word in fault.name for word in only)]
-    possible = [fault for fault in wanted if not fault.need(ground)]
+    possible = [fault for fault in wanted if not fault.need(cluster)]
     for fault in wanted:
         if fault not in possible:
-            ground.note(f"left out: {fault.name}, as {fault.need(ground)}")
-    lanes = draw(ground.seed, seconds, possible)
+            cluster.note(f"left out: {fault.name}, as {fault.need(cluster)}")
+    lanes = draw(cluster.seed, seconds, possible)
     began = asyncio.get_running_loop().time()
     under_way: list[str] = []
     try:
         async with asyncio.timeout(seconds + FAULTS_END_WITHIN_S), asyncio.TaskGroup() as group:
             for lane in lanes:
-                group.create_task(_lane(ground, lane, (began, began + seconds), faults, under_way))
+                group.create_task(_lane(cluster, lane, (began, began + seconds), faults, under_way))
     except TimeoutError:
-        ground.late(f"faults did not end in {FAULTS_END_WITHIN_S} s: {under_way}")
+        cluster.late(f"faults did not end in {FAULTS_END_WITHIN_S} s: {under_way}")
 
 
 async def _lane(
-    ground: Battlefield, lane: list[Planned], when: tuple[float, float], faults: Counter[str], under_way: list[str]
+    cluster: ChaosCluster, lane: list[Planned], when: tuple[float, float], faults: Counter[str], under_way: list[str]
 ) -> None:
     """One fault after the other. On a slow machine, the last ones are dropped."""
     loop = asyncio.get_running_loop()
@@ -116,51 +116,51 @@ async def _lane(
         if loop.time() > ends:
             return
         under_way.append(planned.fault.name)
-        if await _one(ground, planned.fault, random.Random(planned.seed), planned.seconds):
+        if await _one(cluster, planned.fault, random.Random(planned.seed), planned.seconds):
             faults[planned.fault.name] += 1
         under_way.remove(planned.fault.name)
 
 
-async def _one(ground: Battlefield, fault: Fault, dice: random.Random, seconds: float) -> bool:
+async def _one(cluster: ChaosCluster, fault: Fault, dice: random.Random, seconds: float) -> bool:
     """Whether the fault found a victim within its planned time."""
     loop = asyncio.get_running_loop()
     until = loop.time() + seconds
     while True:
         try:
-            await fault.act(ground, dice, seconds)
+            await fault.act(cluster, dice, seconds)
         except NotNow:
             if loop.time() >= until:
                 return False
             await asyncio.sleep(LOOK_AGAIN_S)
         except Exception:  # the other faults go on, and the record so far is kept with the finding
-            ground.finding(f"the fault {fault.name!r} failed on its own:\n{traceback.format_exc()}")
+            cluster.finding(f"the fault {fault.name!r} failed on its own:\n{traceback.format_exc()}")
             return False
         else:
             return True
 
 
-async def _until_service_is_judged(ground: Battlefield) -> None:
+async def _until_service_is_judged(cluster: ChaosCluster) -> None:
     """Prolong a run whose faults never left a majority healthy for long: isolate one member until the others have
     served. A run without a judged round fails.
     """
-    if ground.rounds_served:
+    if cluster.rounds_served:
         return
-    ground.network.heal()
-    for node in ground.nodes:
+    cluster.network.heal()
+    for node in cluster.nodes:
         if node.product is not node.plain:  # the rule exempts a member with a faked clock
-            await machines.restart_as(ground, node, node.plain, "the real time")
-    isolated = random.Random(f"judged {ground.seed}").randrange(len(ground.nodes))
-    pairs = [pair for pair in network.everyone(ground) if isolated in pair]
-    isolation = asyncio.create_task(network.during(ground, "isolated", pairs, Rule(cut=True), JUDGED_WITHIN_S))
-    while not ground.rounds_served and not isolation.done():  # noqa: ASYNC110 - a counter of another task
+            await machines.restart_as(cluster, node, node.plain, "the real time")
+    isolated = random.Random(f"judged {cluster.seed}").randrange(len(cluster.nodes))
+    pairs = [pair for pair in network.everyone(cluster) if isolated in pair]
+    isolation = asyncio.create_task(network.during(cluster, "isolated", pairs, Rule(cut=True), JUDGED_WITHIN_S))
+    while not cluster.rounds_served and not isolation.done():  # noqa: ASYNC110 - a counter of another task
         await asyncio.sleep(POLL_S)
     isolation.cancel()
     await asyncio.wait([isolation])
-    if not ground.rounds_served:
-        ground.late(f"the rule of service was never judged: no majority served in {JUDGED_WITHIN_S:g} further seconds")
+    if not cluster.rounds_served:
+        cluster.late(f"the rule of service was never judged: no majority served in {JUDGED_WITHIN_S:g} further seconds")
 
 
-async def _served_again(ground: Battlefield, crowd: Crowd) -> None:
+async def _served_again(cluster: ChaosCluster, crowd: Crowd) -> None:
     """Wait for some traffic after the last fault."""
     target = crowd.done + SERVED_AFTERWARDS
     try:
@@ -168,92 +168,92 @@ async def _served_again(ground: Battlefield, crowd: Crowd) -> None:
             while crowd.done < target:  # noqa: ASYNC110 - a counter of many clients
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
-        ground.late(f"clients were not served after the last fault: {crowd.failures}")
+        cluster.late(f"clients were not served after the last fault: {crowd.failures}")
 
 
-async def _settle(ground: Battlefield, clients: Clients) -> None:
+async def _settle(cluster: ChaosCluster, clients: Clients) -> None:
     """Wait until each member accepts a write and has applied everything, and all leases have ended."""
     try:
         async with asyncio.timeout(CONVERGES_WITHIN_S):
-            await machines.disarm(ground)
+            await machines.disarm(cluster)
             last = 0
-            for node in ground.nodes:
-                last = max(last, await _put_until_accepted(ground, node.name))
+            for node in cluster.nodes:
+                last = max(last, await _put_until_accepted(cluster, node.name))
             await clients.collected(last)
-            while not await _everyone_votes(ground):  # noqa: ASYNC110 - the state of another process
+            while not await _everyone_votes(cluster):  # noqa: ASYNC110 - the state of another process
                 await asyncio.sleep(0.2)
     except TimeoutError:
-        ground.late(f"the cluster did not converge in {CONVERGES_WITHIN_S} s")
-        ground.note_processes()
+        cluster.late(f"the cluster did not converge in {CONVERGES_WITHIN_S} s")
+        cluster.note_processes()
         return
     try:
         async with asyncio.timeout(LEASES_END_WITHIN_S):
-            while await _leases(ground):  # noqa: ASYNC110 - the state of another process
+            while await _leases(cluster):  # noqa: ASYNC110 - the state of another process
                 await asyncio.sleep(0.2)
     except TimeoutError:
-        ground.late(f"leases that nobody renews are still there: {await _leases(ground)}")
-    await _compare(ground, clients)
+        cluster.late(f"leases that nobody renews are still there: {await _leases(cluster)}")
+    await _compare(cluster, clients)
 
 
-async def _put_until_accepted(ground: Battlefield, name: str) -> int:
+async def _put_until_accepted(cluster: ChaosCluster, name: str) -> int:
     request = rpc_pb2.PutRequest(key=b"final", value=name.encode())
     while True:
         try:
-            return int((await ground.callers[name].unary("KV/Put", request, 5.0)).header.revision)
+            return int((await cluster.callers[name].unary("KV/Put", request, 5.0)).header.revision)
         except grpc.RpcError as error:
-            ground.note(f"final put at {name}: {' '.join(refusal(error))}")
+            cluster.note(f"final put at {name}: {' '.join(refusal(error))}")
             if "space exceeded" in refusal(error)[1]:
-                await machines.disarm(ground)
+                await machines.disarm(cluster)
         await asyncio.sleep(0.2)
 
 
-async def _everyone_votes(ground: Battlefield) -> bool:
-    members = await ground.members(ground.nodes)
-    return members is not None and len([m for m in members if not m.isLearner]) == len(ground.nodes) == len(members)
+async def _everyone_votes(cluster: ChaosCluster) -> bool:
+    members = await cluster.members(cluster.nodes)
+    return members is not None and len([m for m in members if not m.isLearner]) == len(cluster.nodes) == len(members)
 
 
-async def _leases(ground: Battlefield) -> list[int]:
+async def _leases(cluster: ChaosCluster) -> list[int]:
     try:
-        caller = ground.callers[ground.nodes[0].name]
+        caller = cluster.callers[cluster.nodes[0].name]
         answer = await caller.unary("Lease/LeaseLeases", rpc_pb2.LeaseLeasesRequest(), 5.0)
     except grpc.RpcError:
         return [-1]
     return [status.ID for status in answer.leases]
 
 
-async def _compare(ground: Battlefield, clients: Clients) -> None:
+async def _compare(cluster: ChaosCluster, clients: Clients) -> None:
     """Check that all members have the same content at the last revision, by hash and key by key."""
     try:
-        last = await _put_until_accepted(ground, ground.nodes[0].name)
+        last = await _put_until_accepted(cluster, cluster.nodes[0].name)
         await clients.collected(last)
         hashes, contents = {}, {}
-        for node in ground.nodes:
-            caller = ground.callers[node.name]
+        for node in cluster.nodes:
+            caller = cluster.callers[node.name]
             answer = await caller.unary("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=last), 20.0)
             hashes[node.name] = (answer.hash, answer.compact_revision)
             read = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
             contents[node.name] = [kv.SerializeToString() for kv in (await caller.unary("KV/Range", read, 20.0)).kvs]
     except grpc.RpcError as error:
-        report = ground.late if refusal(error)[0] == "DEADLINE_EXCEEDED" else ground.finding
+        report = cluster.late if refusal(error)[0] == "DEADLINE_EXCEEDED" else cluster.finding
         report(f"a member does not answer in the end: {refusal(error)}")
         return
     if len(set(hashes.values())) > 1:
-        ground.finding(f"the hashes differ: {hashes}")
-    first = contents[ground.nodes[0].name]
+        cluster.finding(f"the hashes differ: {hashes}")
+    first = contents[cluster.nodes[0].name]
     if any(content != first for content in contents.values()):
-        ground.finding("the contents differ")
+        cluster.finding("the contents differ")
 
 
 TRACE: Final = "Traceback"
 TRACE_CHARACTERS: Final = 3000
 
 
-def _judge_failures(ground: Battlefield, clients: Clients) -> None:
+def _judge_failures(cluster: ChaosCluster, clients: Clients) -> None:
     for text, count in clients.crowd.unexpected.items():
-        ground.finding(f"{count} times an answer that nobody expects: {text}")
-    for node in ground.nodes:
+        cluster.finding(f"{count} times an answer that nobody expects: {text}")
+    for node in cluster.nodes:
         for line in processes.unexplained_kills(node):
-            ground.finding(f"{node.name} killed a service that no fault had paused: {line}")
+            cluster.finding(f"{node.name} killed a service that no fault had paused: {line}")
         for line in node.log_path.read_text(errors="replace").splitlines():
             if TRACE in line:
-                (ground.note if node.may_trace else ground.finding)(f"log of {node.name}: {line[:TRACE_CHARACTERS]}")
+                (cluster.note if node.may_trace else cluster.finding)(f"log of {node.name}: {line[:TRACE_CHARACTERS]}")

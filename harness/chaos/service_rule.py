@@ -18,7 +18,7 @@ from typing import Any, Final
 import grpc
 
 from harness.chaos.calls import refusal
-from harness.chaos.cluster import Battlefield, Member
+from harness.chaos.cluster import ChaosCluster, Member
 from harness.chaos.starts import ROOM_BYTES
 from quorate.proto import rpc_pb2
 
@@ -106,7 +106,7 @@ class Service:
         self._well, self._since = majority, now
 
 
-async def watch(field: Battlefield) -> None:
+async def watch(cluster: ChaosCluster) -> None:
     """Apply the rule to a cluster until cancelled."""
     failures: dict[int, str] = {}
 
@@ -114,45 +114,45 @@ async def watch(field: Battlefield) -> None:
 
     async def ask(number: int) -> None:
         due = [lease for at, lease in granted if at < time.monotonic() - SETTLE_S / 2][-1:]
-        await _serve(field, field.nodes[number], due, lambda text: failures.update({number: text}))
+        await _serve(cluster, cluster.nodes[number], due, lambda text: failures.update({number: text}))
 
-    service = Service(len(field.nodes), ask)
-    granting = asyncio.create_task(_grant_leases(field, granted))
+    service = Service(len(cluster.nodes), ask)
+    granting = asyncio.create_task(_grant_leases(cluster, granted))
     try:
         while True:
             before = time.monotonic()
             await asyncio.sleep(LOOK_S)
             now = time.monotonic()
             is_busy = now - before > LOOK_S + LATE_S
-            late = service.look(now, frozenset() if is_busy else sight(field).majority())
-            field.rounds_served = service.rounds
+            late = service.look(now, frozenset() if is_busy else sight(cluster).majority())
+            cluster.rounds_served = service.rounds
             if late:
-                told = ", ".join(f"{field.nodes[number].name} ({failures.get(number)})" for number in late)
-                field.late(f"a majority is healthy, and a member of it does not serve: {told}")
+                told = ", ".join(f"{cluster.nodes[number].name} ({failures.get(number)})" for number in late)
+                cluster.late(f"a majority is healthy, and a member of it does not serve: {told}")
     finally:
         granting.cancel()
         service.close()
 
 
-async def _grant_leases(field: Battlefield, granted: list[tuple[float, int]]) -> None:
+async def _grant_leases(cluster: ChaosCluster, granted: list[tuple[float, int]]) -> None:
     """Grant a lease each second, at the members in turn, and note the time and its id. Nobody renews it."""
-    for node in cycle(field.nodes):
+    for node in cycle(cluster.nodes):
         with suppress(grpc.RpcError):
             request = rpc_pb2.LeaseGrantRequest(TTL=TTL_S)
-            answer = await field.callers[node.name].unary("Lease/LeaseGrant", request, 2.0)
+            answer = await cluster.callers[node.name].unary("Lease/LeaseGrant", request, 2.0)
             granted.append((time.monotonic(), answer.ID))
         await asyncio.sleep(1.0)
 
 
-def sight(field: Battlefield) -> Sight:
+def sight(cluster: ChaosCluster) -> Sight:
     """The present state, as far as the faults of this run determine it."""
-    links = {pair: field.network.link(*pair) for pair in permutations(range(len(field.nodes)), 2)}
-    well = frozenset(number for number, node in enumerate(field.nodes) if _is_well(node))
+    links = {pair: cluster.network.link(*pair) for pair in permutations(range(len(cluster.nodes)), 2)}
+    well = frozenset(number for number, node in enumerate(cluster.nodes) if _is_well(node))
     rules = [rule for link in links.values() for rule in link.rules]
-    if len(well) == len(field.nodes) and len(set(rules)) == 1 and rules[0].distance_s:
-        return Sight(len(field.nodes), well)  # only without other faults: an election over this distance takes long
+    if len(well) == len(cluster.nodes) and len(set(rules)) == 1 and rules[0].distance_s:
+        return Sight(len(cluster.nodes), well)  # only without other faults: an election over this distance takes long
     return Sight(
-        len(field.nodes),
+        len(cluster.nodes),
         well,
         frozenset(pair for pair, link in links.items() if link.cut),
         frozenset(pair for pair, link in links.items() if link.rules and not link.cut),
@@ -165,7 +165,7 @@ def _is_well(node: Member) -> bool:
     return is_undisturbed and has_own_clock and node.free_bytes() > ROOM_BYTES
 
 
-async def _serve(field: Battlefield, node: Member, due: list[int], failed: Callable[[str], None]) -> None:
+async def _serve(cluster: ChaosCluster, node: Member, due: list[int], failed: Callable[[str], None]) -> None:
     """Put a key at this member and read it, until both succeed. Then wait for the end of the `due` leases."""
     put = rpc_pb2.PutRequest(key=b"served", value=node.name.encode())
     calls: list[tuple[str, Any]] = [("KV/Put", put), ("KV/Range", rpc_pb2.RangeRequest(key=b"served"))]
@@ -173,7 +173,7 @@ async def _serve(field: Battlefield, node: Member, due: list[int], failed: Calla
     for name, request in calls:
         while True:
             try:
-                answer = await field.callers[node.name].unary(name, request, CALL_S)
+                answer = await cluster.callers[node.name].unary(name, request, CALL_S)
                 if not getattr(answer, "grantedTTL", 0):
                     break
                 failed(f"a lease of {TTL_S} s that nobody renews is still there")

@@ -72,10 +72,10 @@ async def _misses_somebody(situation: Situation) -> bool:
 
 async def _answers(situation: Situation) -> list[bool]:
     """For each other node, whether it lists the members of the cluster."""
-    return await asyncio.gather(*(asyncio.to_thread(_tells_members, port) for port in situation.peer_ports))
+    return await asyncio.gather(*(asyncio.to_thread(_lists_members, port) for port in situation.peer_ports))
 
 
-def _tells_members(port: int) -> bool:
+def _lists_members(port: int) -> bool:
     with suppress(OSError, HTTPException), urlopen(f"http://{HOST}:{port}/members", timeout=ANSWER_S) as answer:
         return bool(answer.read())
     return False

@@ -20,7 +20,7 @@ TOKEN_TROUBLE: Final = frozenset(
 )
 
 
-class Person:
+class User:
     """A user. Sends no token until a server demands one."""
 
     def __init__(self, name: str, token: str = "") -> None:
@@ -33,7 +33,7 @@ class Person:
     def metadata(self) -> tuple[tuple[str, str], ...]:
         return (("token", self.token),) if self.token else ()
 
-    async def come_in(self, login: Login, timeout_s: float) -> None:
+    async def log_in(self, login: Login, timeout_s: float) -> None:
         """Log in if a token is needed. Raises `grpc.RpcError` if the member does not issue one."""
         if self.token or not self._is_asked:
             return
@@ -56,10 +56,10 @@ class Person:
                 self.token = ""
 
 
-class Stranger(Person):
+class Anonymous(User):
     """A caller who keeps an invalid token and never logs in."""
 
-    async def come_in(self, login: Login, timeout_s: float) -> None:
+    async def log_in(self, login: Login, timeout_s: float) -> None:
         return
 
     def refused(self, token: str, text: str) -> None:

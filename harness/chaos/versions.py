@@ -7,7 +7,7 @@ import random
 from collections import Counter
 from typing import Final
 
-from harness.chaos.cluster import Battlefield, Member
+from harness.chaos.cluster import ChaosCluster, Member
 from harness.nodes.servers import Product
 
 BACK: Final = 0.3  # probability that the next step takes a member back
@@ -30,22 +30,22 @@ def journey(dice: random.Random, count: int) -> list[tuple[int, bool]]:
     return [*steps, (dice.choice(new), False)]
 
 
-async def upgrade(field: Battlefield, earlier: Product, seconds: float, faults: Counter[str]) -> None:
+async def upgrade(cluster: ChaosCluster, earlier: Product, seconds: float, faults: Counter[str]) -> None:
     """Carry out a journey in this time, beside all other faults."""
-    dice = random.Random(f"versions {field.seed}")
-    today = field.product
-    steps = journey(dice, len(field.nodes))
+    dice = random.Random(f"versions {cluster.seed}")
+    today = cluster.product
+    steps = journey(dice, len(cluster.nodes))
     loop = asyncio.get_running_loop()
     began = loop.time()
     for position, (number, is_new) in enumerate(steps, 1):
         await asyncio.sleep(began + position * seconds / (len(steps) + 1) - loop.time())
-        await _install(field, field.nodes[number], today if is_new else earlier, dice.random() < KILLED)
+        await _install(cluster, cluster.nodes[number], today if is_new else earlier, dice.random() < KILLED)
         faults["upgrade" if is_new else "downgrade"] += 1
 
 
-async def _install(field: Battlefield, node: Member, product: Product, is_killed: bool) -> None:
+async def _install(cluster: ChaosCluster, node: Member, product: Product, is_killed: bool) -> None:
     async with node.busy:
-        field.note(f"{node.name} gets version {product.version}")
+        cluster.note(f"{node.name} gets version {product.version}")
         await asyncio.to_thread(node.kill if is_killed else node.stop)
         node.plain = node.product = product
         node.start()

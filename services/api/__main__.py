@@ -15,8 +15,6 @@ from quorate.api.metrics import tracing
 from quorate.api.port.listener import Listener, ListenSocket
 from quorate.node.process import board, lifecycle
 from quorate.node.settings.config import Config
-from quorate.wire.messages import Part
-from quorate.wire.sockets import Address, Endpoint
 
 ACCEPT_S: Final = 5.0  # of a start, during which connections wait in the backlog; a usual start joins sooner
 NEIGHBOURS_S: Final = 1.0  # between two checks of the other processes
@@ -29,8 +27,7 @@ async def main(config: Config) -> None:
     sockets = assembly.client_sockets(config)
     number = lifecycle.worker_number()
     config.run_path.mkdir(mode=0o700, parents=True, exist_ok=True)
-    endpoint = Endpoint(config.run_path, Address(Part.API, number))
-    ring = Ring(endpoint, config.election_timeout / 1000, slow_s=config.warning_unary_request_duration / 1000)
+    ring = assembly.make_ring(config, number)
     expiry = assembly.client_expiry(config)
     watches = assembly.make_watches(ring)
     calls = assembly.make_calls(config, ring, watches)

@@ -51,6 +51,7 @@ from quorate.node.settings.flags import are_twins, is_encrypted
 from quorate.node.tls import policy
 from quorate.wire.messages import Kind as MessageKind
 from quorate.wire.messages import Part
+from quorate.wire.sockets import Address, Endpoint
 from quorate.wire.versions import ETCD_VERSION
 
 if TYPE_CHECKING:
@@ -65,13 +66,24 @@ AUTH_CHECK_S: Final = 5.0
 GRPC_OVERHEAD_BYTES: Final = 512 * 1024  # etcd: overhead of a gRPC message beyond max-request-bytes
 
 
-def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
-    """Collect every method that this worker answers."""
+def make_ring(config: Config, worker: int) -> Ring:
+    """Connect a worker to the other processes of its node."""
+    endpoint = Endpoint(config.run_path, Address(Part.API, worker))
+    return Ring(endpoint, config.election_timeout / 1000, slow_s=config.warning_unary_request_duration / 1000)
+
+
+def make_callers(config: Config, ring: Ring, tokens: JsonWebTokens | None) -> Callers:
+    """Identify the callers of commands, and record who changes what if the settings ask for it."""
     if config.record_changes:
         Stamper(ring)
+    return Callers(ring, tokens, config.auth_token_ttl)
+
+
+def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
+    """Collect every method that this worker answers."""
     limits = CallLimits(config.max_request_bytes, config.max_txn_ops)
     tokens = make_tokens(config)
-    callers = Callers(ring, tokens, config.auth_token_ttl)
+    callers = make_callers(config, ring, tokens)
     health = Health(ring)
     quota = Quota(ring)
     lease = Lease(ring, LeaseIds(time.time_ns() // 1_000_000, lifecycle.worker_number()), quota, callers)

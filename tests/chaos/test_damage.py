@@ -37,7 +37,7 @@ def turned(before: bytes, after: bytes) -> int:
 @pytest.mark.parametrize("seed", range(20))
 def test_one_bit_flips_in_the_written_part_of_some_segments(member: Path, seed: int) -> None:
     before = contents(member)
-    file_damage.turn_bits_of_log(member, random.Random(seed))
+    file_damage.flip_bits_of_log(member, random.Random(seed))
     after = contents(member)
     changed = [name for name in before if before[name] != after[name]]
     assert changed
@@ -68,7 +68,7 @@ def test_both_copies_of_the_membership_are_damaged(member: Path) -> None:
     assert ["wal/meta.a", "wal/meta.b"] == sorted(name for name in before if before[name] != after[name])
 
 
-@pytest.mark.parametrize("damage", [file_damage.turn_bits_of_database, file_damage.cut_database])
+@pytest.mark.parametrize("damage", [file_damage.flip_bits_of_database, file_damage.cut_database])
 def test_damage_to_the_database_does_not_change_the_log(member: Path, damage: file_damage.Damage) -> None:
     before = contents(member)
     damage(member, random.Random(1))

@@ -9,7 +9,7 @@ import pytest
 
 from harness.chaos import __main__ as command
 from harness.chaos import run
-from harness.chaos.cluster import Battlefield
+from harness.chaos.cluster import ChaosCluster
 from harness.chaos.links import Network
 from harness.chaos.verdicts import Late, Verdict, verdict
 from harness.deadlines import MissedDeadline
@@ -54,18 +54,18 @@ def test_only_a_missed_deadline_is_repeated(options, outcomes, status, monkeypat
 @pytest.mark.parametrize(("is_served", "expected"), [(True, Verdict.PASSED), (False, Verdict.LATE)])
 def test_a_run_goes_on_with_an_isolated_member_until_service_is_judged(is_served, expected, tmp_path, monkeypatch):
     monkeypatch.setattr(run, "JUDGED_WITHIN_S", 60.0 if is_served else 0.1)
-    field = Battlefield(0, tmp_path, [SimpleNamespace(product=None, plain=None)] * 3, Network(0), {}, {}, None)
+    cluster = ChaosCluster(0, tmp_path, [SimpleNamespace(product=None, plain=None)] * 3, Network(0), {}, {}, None)
 
     def cut_links():
-        return sum(field.network.link(a, b).cut for a in range(3) for b in range(3) if a != b)
+        return sum(cluster.network.link(a, b).cut for a in range(3) for b in range(3) if a != b)
 
     async def prolong():
-        prolonged = asyncio.create_task(run._until_service_is_judged(field))
+        prolonged = asyncio.create_task(run._until_service_is_judged(cluster))
         while not cut_links() and not prolonged.done():  # noqa: ASYNC110 - the state of another task
             await asyncio.sleep(0)
         assert 4 == cut_links()
-        field.rounds_served = int(is_served)
+        cluster.rounds_served = int(is_served)
         await prolonged
 
     asyncio.run(prolong())
-    assert (expected, 0) == (verdict(field.findings), cut_links())
+    assert (expected, 0) == (verdict(cluster.findings), cut_links())

@@ -28,7 +28,7 @@ def check_event(last_before, committed, holders):
     ledger, nodes = Ledger(), {}
     cluster = SimpleNamespace(network=SimpleNamespace(by_id=nodes))
     for number in JOINT.voters:
-        nodes[number] = SimpleNamespace(number=number, member_id=number, name="n", has_rotted=False, cluster=cluster)
+        nodes[number] = SimpleNamespace(number=number, member_id=number, name="n", is_corrupted=False, cluster=cluster)
         ledger.logs[number] = DurableLog()
     for number in holders:
         ledger.logs[number].terms[committed] = 1

@@ -9,7 +9,7 @@ import pytest
 
 from harness.simulation.whole.cluster import SimCluster, simulated
 from harness.simulation.whole.faults.versions import USED
-from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.node import OLD, SimNode
 from harness.simulation.whole.plan import draw, with_versions
 from harness.simulation.whole.run import run
 from harness.simulation.whole.system.world import SECOND
@@ -19,7 +19,6 @@ from quorate.wire import errors, levels
 from quorate.wire.errors import EtcdError
 from quorate.wire.messages import Op
 
-OLD = 0  # the level of version 0.1.0, which says none
 UPGRADE = 2  # a seed whose members all have the new version before the first use
 TOO_OLD = "quorate: member {} is too old for this call: upgrade to 0.2.0 or newer"
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.simulation.whole.node import WatchHost
-from harness.simulation.whole.plan import Fault, Visitor, draw, draw_surroundings, with_people
+from harness.simulation.whole.plan import Fault, Visitor, draw, draw_surroundings, with_users
 from harness.simulation.whole.run import run
 from harness.simulation.whole.system.world import MS, SECOND, Clock, Process, World
 
@@ -51,7 +51,7 @@ def test_a_failing_seed_always_gives_the_same_run(monkeypatch: pytest.MonkeyPatc
 @pytest.mark.parametrize("users", ["simple", "jwt"])
 def test_permissions_stay_correct_under_faults(users: str) -> None:
     """A short seed with every kind of fault."""
-    outcome = run(with_people(draw(3, length=8 * SECOND), users))
+    outcome = run(with_users(draw(3, length=8 * SECOND), users))
     assert "" == outcome.violation
     assert outcome.visits
 

@@ -1,4 +1,4 @@
-"""Users whose rights change: a warden grants and revokes rights, guests use them, and strangers have none."""
+"""Users whose rights change: an administrator grants and revokes rights, guests use them, and strangers have none."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from harness.chaos.calls import AsyncCaller, refusal
 from harness.chaos.clients.crowd import UNAUTHORIZED, Crowd, never_sent
-from harness.chaos.users import PASSWORD, TOKEN_TROUBLE, Stranger
+from harness.chaos.users import PASSWORD, TOKEN_TROUBLE, Anonymous
 from harness.checking.history import Fate, Kind, Operation
 from harness.checking.rights import NEVER, Grant, Visit
 from quorate.proto import auth_pb2, rpc_pb2
@@ -70,7 +70,7 @@ def ways(number: int, prefix: bytes) -> dict[str, Way]:
     }
 
 
-class Warden:
+class Administrator:
     """Enables auth after a while, then grants one right after the other and revokes it again."""
 
     def __init__(self, crowd: Crowd, callers: list[AsyncCaller], begins_s: float) -> None:
@@ -93,9 +93,9 @@ class Warden:
         if not self._crowd.stopping.is_set():
             self.enabled_ns = time.monotonic_ns()
         while not self._crowd.stopping.is_set():
-            await self._give_and_take(len(self.grants))
+            await self._grant_and_revoke(len(self.grants))
 
-    async def _give_and_take(self, number: int) -> None:
+    async def _grant_and_revoke(self, number: int) -> None:
         prefix = VISITED + b"%d/" % number
         way = self._dice.choice(list(ways(number, prefix).values()))
         for step in way.before:
@@ -149,19 +149,19 @@ class Warden:
 class Guest:
     """Puts and reads, one call at a time, where it has the right, where it may have had it, and where nobody has."""
 
-    def __init__(self, crowd: Crowd, number: int, caller: AsyncCaller, warden: Warden) -> None:
+    def __init__(self, crowd: Crowd, number: int, caller: AsyncCaller, administrator: Administrator) -> None:
         self.operations: list[Operation] = []
         self.visits: list[Visit] = []
         self._crowd = crowd
         self._number = number
         self._caller = caller
-        self._warden = warden
+        self._administrator = administrator
         self._dice = random.Random(f"guest {crowd.seed} {number}")
         self._count = 0
 
     async def run(self) -> None:
         while not self._crowd.stopping.is_set():
-            if self._warden.enabled_ns < NEVER:
+            if self._administrator.enabled_ns < NEVER:
                 self._count += 1
                 try:
                     await self._visit(self._prefix())
@@ -170,9 +170,9 @@ class Guest:
             await asyncio.sleep(self._dice.random() * 2 * GUEST_PAUSE_S)
 
     def _prefix(self) -> bytes:
-        if isinstance(self._caller.person, Stranger):
+        if isinstance(self._caller.user, Anonymous):
             return NOBODYS
-        grants = self._warden.grants
+        grants = self._administrator.grants
         return (grants[-1] if self._dice.random() < CURRENT else self._dice.choice(grants)).prefix
 
     async def _visit(self, prefix: bytes) -> None:
@@ -195,7 +195,7 @@ class Guest:
             if never_sent(refused):
                 raise
             fate = Fate.REFUSED if refused[1] in UNAUTHORIZED else Fate.UNKNOWN
-            is_judged = refused[1] == errors.PERMISSION_DENIED.text or isinstance(self._caller.person, Stranger)
+            is_judged = refused[1] == errors.PERMISSION_DENIED.text or isinstance(self._caller.user, Anonymous)
             if fate is Fate.UNKNOWN or not is_judged:
                 await self._crowd.failed(refused)
         returned = time.monotonic_ns()

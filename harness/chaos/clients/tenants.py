@@ -26,7 +26,7 @@ LOCK_S_MAX: Final = 6.0
 ANSWER_S_MAX: Final = 3.0
 
 
-class Tenant:
+class LeaseClient:
     """The common part: one client with one call at a time, at one member."""
 
     def __init__(self, crowd: Crowd, number: int, caller: AsyncCaller) -> None:
@@ -63,13 +63,13 @@ class Tenant:
 
     async def _renew(self, lease: int) -> Renewal | None:
         """Renew the lease; None if it has ended."""
-        await self._caller.person.come_in(self._caller.login, ANSWER_S_MAX)
-        token, invoked = self._caller.person.token, time.monotonic_ns()
+        await self._caller.user.log_in(self._caller.login, ANSWER_S_MAX)
+        token, invoked = self._caller.user.token, time.monotonic_ns()
         call = self._caller.stream("Lease/LeaseKeepAlive", [rpc_pb2.LeaseKeepAliveRequest(ID=lease)], ANSWER_S_MAX)
         try:
             answer = await call.read()
         except grpc.RpcError as error:
-            self._caller.person.refused(token, refusal(error)[1])
+            self._caller.user.refused(token, refusal(error)[1])
             raise
         finally:
             call.cancel()
@@ -98,7 +98,7 @@ class Tenant:
         return True
 
 
-class Lodger(Tenant):
+class LeaseHolder(LeaseClient):
     """Puts some keys under a lease, renews it for a while, then abandons or revokes it."""
 
     async def _life(self) -> None:
@@ -126,7 +126,7 @@ class Lodger(Tenant):
             self.leasings.append(Leasing(lease, renewals, keys, revoked, revoke_invoked))
 
 
-class Locker(Tenant):
+class Locker(LeaseClient):
     """Acquires a lock, writes under its token, then unlocks or abandons it."""
 
     def __init__(self, crowd: Crowd, number: int, caller: AsyncCaller) -> None:

@@ -58,11 +58,11 @@ class Watcher:
         told: list[Told] = []
         start, compacted, ended = 0, 0, asyncio.Event()
         try:
-            await self._caller.person.come_in(self._caller.login, LOGIN_S_MAX)
+            await self._caller.user.log_in(self._caller.login, LOGIN_S_MAX)
         except grpc.RpcError as error:
             await self._crowd.failed(refusal(error))
             return 0
-        token = self._caller.person.token
+        token = self._caller.user.token
         call = self._caller.stream("Watch/Watch", one(rpc_pb2.WatchRequest(create_request=create), ended), None)
         try:
             async with asyncio.timeout(seconds):
@@ -72,7 +72,7 @@ class Watcher:
                     if answer.canceled:
                         compacted = answer.compact_revision
                         if not compacted:
-                            self._caller.person.refused(token, answer.cancel_reason)
+                            self._caller.user.refused(token, answer.cancel_reason)
                             await self._crowd.failed(("UNAVAILABLE", f"watcher: {answer.cancel_reason}"))
                         break
                     if not answer.created or answer.events:
@@ -80,7 +80,7 @@ class Watcher:
         except TimeoutError:
             pass
         except grpc.RpcError as error:
-            self._caller.person.refused(token, refusal(error)[1])
+            self._caller.user.refused(token, refusal(error)[1])
             await self._crowd.failed(refusal(error))
         finally:
             ended.set()

@@ -11,11 +11,11 @@ from harness.chaos.calls import AsyncCaller
 from harness.chaos.clients.crowd import Crowd
 from harness.chaos.clients.impatient import Impatient
 from harness.chaos.clients.registers import Registers
-from harness.chaos.clients.rights import GUEST, WORKER, Guest, Warden
-from harness.chaos.clients.tenants import Locker, Lodger
+from harness.chaos.clients.rights import GUEST, WORKER, Administrator, Guest
+from harness.chaos.clients.tenants import LeaseHolder, Locker
 from harness.chaos.clients.watchers import Collector, Watcher
-from harness.chaos.cluster import Battlefield
-from harness.chaos.users import Person, Stranger
+from harness.chaos.cluster import ChaosCluster
+from harness.chaos.users import Anonymous, User
 
 CLIENTS: Final = 48  # that use registers
 TIMEOUTS_S: Final = (1.0, 2.0, 8.0)
@@ -30,24 +30,24 @@ class Clients:
     crowd: Crowd
     registers: list[Registers] = field(default_factory=list)
     impatient: list[Impatient] = field(default_factory=list)
-    lodgers: list[Lodger] = field(default_factory=list)
+    lease_holders: list[LeaseHolder] = field(default_factory=list)
     lockers: list[Locker] = field(default_factory=list)
     watchers: list[Watcher] = field(default_factory=list)
     collectors: list[Collector] = field(default_factory=list)
     guests: list[Guest] = field(default_factory=list)
-    warden: Warden | None = None  # None for a run without users
+    administrator: Administrator | None = None  # None for a run without users
     callers: list[AsyncCaller] = field(default_factory=list)
 
     def work(self) -> Iterator[Coroutine[Any, Any, None]]:
         """The tasks of all clients that stop when the crowd stops."""
         for register in (*self.registers, *self.impatient):
             yield register.run()
-        for tenant in (*self.lodgers, *self.lockers):
+        for tenant in (*self.lease_holders, *self.lockers):
             yield tenant.run()
         for guest in self.guests:
             yield guest.run()
-        if self.warden is not None:
-            yield self.warden.run()
+        if self.administrator is not None:
+            yield self.administrator.run()
         for watcher in self.watchers:
             yield watcher.run()
 
@@ -57,34 +57,34 @@ class Clients:
             await asyncio.sleep(POLL_S)
 
     @classmethod
-    def made(cls, ground: Battlefield, seconds: float) -> Clients:
-        crowd = Crowd(ground.seed, RATE)
+    def made(cls, cluster: ChaosCluster, seconds: float) -> Clients:
+        crowd = Crowd(cluster.seed, RATE)
         clients = cls(crowd)
-        worker = Person(WORKER)
-        places = [[(node, AsyncCaller(node.endpoint, worker)) for node in ground.nodes] for _ in range(2)]
+        worker = User(WORKER)
+        places = [[(node, AsyncCaller(node.endpoint, worker)) for node in cluster.nodes] for _ in range(2)]
         clients.callers += [caller for row in places for _, caller in row]
         for name in range(CLIENTS):
-            home = name % len(ground.nodes)
+            home = name % len(cluster.nodes)
             row = places[name % 2]
             # Every third client stays with one member, so that the member has clients as soon as it is back.
-            reached = [*row[home:], *row[:home]] if name // len(ground.nodes) % 3 else [row[home]]
+            reached = [*row[home:], *row[:home]] if name // len(cluster.nodes) % 3 else [row[home]]
             clients.registers.append(Registers(crowd, name, reached, TIMEOUTS_S[name % len(TIMEOUTS_S)]))
-        for number, node in enumerate(ground.nodes):
+        for number, node in enumerate(cluster.nodes):
             callers = [AsyncCaller(node.endpoint, worker) for _ in range(2)]
             clients.callers += callers
             clients.impatient.append(Impatient(crowd, 4000 + number, callers[0]))
-            clients.lodgers += [Lodger(crowd, 1000 + 10 * number + n, callers[0]) for n in range(2)]
+            clients.lease_holders += [LeaseHolder(crowd, 1000 + 10 * number + n, callers[0]) for n in range(2)]
             clients.lockers += [Locker(crowd, 2000 + 10 * number + n, callers[0]) for n in range(2)]
             clients.watchers += [Watcher(crowd, f"watcher {number}/{n}", callers[1]) for n in range(2)]
             clients.collectors.append(Collector(crowd, f"collector {number}", callers[1]))
         crowd.clients = len(clients.registers)
-        if ground.users is not None:
-            operators = list(ground.callers.values())
-            clients.warden = warden = Warden(crowd, operators, ground.users.begin_share * seconds)
-            known, strangers = Person(GUEST), (Stranger(""), Stranger("", "made.up"))
-            for number, node in enumerate(ground.nodes):
-                for n, person in enumerate((known, known, strangers[number % 2])):
-                    caller = AsyncCaller(node.endpoint, person)
+        if cluster.users is not None:
+            operators = list(cluster.callers.values())
+            clients.administrator = administrator = Administrator(crowd, operators, cluster.users.begin_share * seconds)
+            known, strangers = User(GUEST), (Anonymous(""), Anonymous("", "made.up"))
+            for number, node in enumerate(cluster.nodes):
+                for n, user in enumerate((known, known, strangers[number % 2])):
+                    caller = AsyncCaller(node.endpoint, user)
                     clients.callers.append(caller)
-                    clients.guests.append(Guest(crowd, 3000 + 10 * number + n, caller, warden))
+                    clients.guests.append(Guest(crowd, 3000 + 10 * number + n, caller, administrator))
         return clients

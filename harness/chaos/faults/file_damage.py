@@ -19,7 +19,7 @@ from typing import Final
 
 import grpc
 
-from harness.chaos.cluster import Battlefield, Member, until_ready
+from harness.chaos.cluster import ChaosCluster, Member, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault
 from quorate.proto import rpc_pb2
 
@@ -33,7 +33,7 @@ OTHERS_S: Final = 10.0  # for a write at each other member; other faults may pre
 COPY_BYTES: Final = 64 << 20  # free space that is enough for an old copy of the files
 
 
-def turn_bits_of_log(member: Path, dice: random.Random) -> str:
+def flip_bits_of_log(member: Path, dice: random.Random) -> str:
     """Flip one bit in each of some segments, within the written part."""
     segments = _segments(member)
     if not segments:
@@ -67,7 +67,7 @@ def lose_membership(member: Path, dice: random.Random) -> str:
     return "a bit of each copy of the membership"
 
 
-def turn_bits_of_database(member: Path, dice: random.Random) -> str:
+def flip_bits_of_database(member: Path, dice: random.Random) -> str:
     path, bits = _database(member), dice.randrange(1, BITS_MAX)
     for _ in range(bits):
         _turn(path, dice.randrange(8 * path.stat().st_size))
@@ -82,68 +82,68 @@ def cut_database(member: Path, dice: random.Random) -> str:
 
 
 DAMAGES: Final[dict[str, Damage]] = {
-    "bits of the log turn": turn_bits_of_log,
+    "bits of the log turn": flip_bits_of_log,
     "a segment of the log is lost": lose_segment,
     "the membership is lost": lose_membership,
-    "bits of the database turn": turn_bits_of_database,
+    "bits of the database turn": flip_bits_of_database,
     "the database is cut": cut_database,
 }
 
 
-def _three(field: Battlefield) -> str:
-    return "" if len(field.nodes) >= 3 else "fewer than three members do not heal"
+def _three(cluster: ChaosCluster) -> str:
+    return "" if len(cluster.nodes) >= 3 else "fewer than three members do not heal"
 
 
-async def damage_stopped(damage: Damage, field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def damage_stopped(damage: Damage, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Damage files while the node is down, then start it at once."""
-    node = _victim(field, dice)
-    async with field.renewal:
+    node = _victim(cluster, dice)
+    async with cluster.renewal:
         with _excused(node):
             async with node.busy:
                 await asyncio.to_thread(node.stop if dice.random() < 0.5 else node.kill)
                 try:
                     what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
-                    field.note(f"damage to {node.name}: {what}")
+                    cluster.note(f"damage to {node.name}: {what}")
                 finally:
                     node.start()
-            await _until_healed(field, node)
+            await _until_healed(cluster, node)
 
 
-async def damage_running(damage: Damage, field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def damage_running(damage: Damage, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Damage files under the running node, which may or may not notice. Restart it after a while."""
-    node = _victim(field, dice)
-    async with field.renewal:
+    node = _victim(cluster, dice)
+    async with cluster.renewal:
         with _excused(node):
             async with node.busy:
                 try:
                     what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
-                    field.note(f"damage to {node.name}, which runs: {what}")
+                    cluster.note(f"damage to {node.name}, which runs: {what}")
                     await asyncio.sleep(seconds)
                 finally:
                     await asyncio.to_thread(node.kill)
                     node.start()
-            await _until_healed(field, node)
+            await _until_healed(cluster, node)
 
 
-async def go_back(folders: tuple[str, ...], field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def go_back(folders: tuple[str, ...], cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Copy folders of a member, let it acknowledge further writes, and put the old copy back."""
-    node = _victim(field, dice)
-    member, past = node.data_dir / "member", field.directory / "past"
-    async with field.renewal:
+    node = _victim(cluster, dice)
+    member, past = node.data_dir / "member", cluster.directory / "past"
+    async with cluster.renewal:
         with _excused(node):
             async with _switched_off(node):
                 await asyncio.to_thread(replace_folders, member, past, folders)
-            await until_ready(field, node)
+            await until_ready(cluster, node)
             await asyncio.sleep(seconds)
             async with _switched_off(node):
-                others = [until_ready(field, other, OTHERS_S) for other in field.nodes if other is not node]
+                others = [until_ready(cluster, other, OTHERS_S) for other in cluster.nodes if other is not node]
                 if not all(await asyncio.gather(*others)) or node.troubles or node.free_bytes() < COPY_BYTES:
                     raise NotNow
                 await asyncio.to_thread(replace_folders, past, member, folders)
                 if node.disk is not None:
                     await asyncio.to_thread(node.disk.sync)
-                field.note(f"damage to {node.name}: an earlier state of {' and '.join(folders)}")
-            await _until_healed(field, node)
+                cluster.note(f"damage to {node.name}: an earlier state of {' and '.join(folders)}")
+            await _until_healed(cluster, node)
 
 
 def replace_folders(source: Path, target: Path, folders: tuple[str, ...]) -> None:
@@ -170,14 +170,14 @@ fault("the database goes back in time", _three)(partial(go_back, ("snap",)))
 fault("the machine goes back in time", _three)(partial(go_back, ("wal", "snap")))
 for _name, _damage in DAMAGES.items():
     fault(_name, _three)(partial(damage_stopped, _damage))
-fault("bits of the log turn under a running member", _three)(partial(damage_running, turn_bits_of_log))
-fault("bits of the database turn under a running member", _three)(partial(damage_running, turn_bits_of_database))
+fault("bits of the log turn under a running member", _three)(partial(damage_running, flip_bits_of_log))
+fault("bits of the database turn under a running member", _three)(partial(damage_running, flip_bits_of_database))
 
 
-def _victim(field: Battlefield, dice: random.Random) -> Member:
-    if field.renewal.locked():
+def _victim(cluster: ChaosCluster, dice: random.Random) -> Member:
+    if cluster.renewal.locked():
         raise NotNow  # one member at a time
-    return anyone_free(field, dice)
+    return anyone_free(cluster, dice)
 
 
 @contextmanager
@@ -191,27 +191,27 @@ def _excused(node: Member) -> Iterator[None]:
         node.stopped_by.remove("damage")
 
 
-async def _until_healed(field: Battlefield, node: Member) -> None:
+async def _until_healed(cluster: ChaosCluster, node: Member) -> None:
     """Return when the member votes and reports no damage."""
     await asyncio.sleep(READ_OVER_S)
     began = asyncio.get_running_loop().time()
-    while not await _is_healed(field, node):  # noqa: ASYNC110 - the state of another process
+    while not await _is_healed(cluster, node):  # noqa: ASYNC110 - the state of another process
         await asyncio.sleep(POLL_S)
-    field.note(f"{node.name} has healed, {asyncio.get_running_loop().time() - began:.1f} s later")
+    cluster.note(f"{node.name} has healed, {asyncio.get_running_loop().time() - began:.1f} s later")
 
 
-async def _is_healed(field: Battlefield, node: Member) -> bool:
-    status = await field.status(node)
+async def _is_healed(cluster: ChaosCluster, node: Member) -> bool:
+    status = await cluster.status(node)
     if status is None or any(error.startswith("quorate:") for error in status.errors):
         return False
-    members = await field.members([other for other in field.nodes if other is not node])
+    members = await cluster.members([other for other in cluster.nodes if other is not node])
     mine = next((member for member in members or () if member.ID == status.header.member_id), None)
     if mine is None or mine.isLearner:
         return False
-    field.network.know(mine.ID, field.nodes.index(node))
+    cluster.network.know(mine.ID, cluster.nodes.index(node))
     put = rpc_pb2.PutRequest(key=b"healed", value=node.name.encode())
     try:
-        await field.callers[node.name].unary("KV/Put", put, 3.0)
+        await cluster.callers[node.name].unary("KV/Put", put, 3.0)
     except grpc.RpcError:
         return False
     return True

@@ -11,7 +11,7 @@ from typing import Final
 import grpc
 
 from harness.chaos.calls import AsyncCaller
-from harness.chaos.cluster import TXN_OPS_MAX, Battlefield
+from harness.chaos.cluster import TXN_OPS_MAX, ChaosCluster
 from harness.chaos.faults import network
 from harness.chaos.faults.registry import fault, several
 from harness.chaos.links import Rule
@@ -25,17 +25,17 @@ ROUND_TRIP_S_MAX: Final = 1.0
 
 
 @fault("slow requests")
-async def slow_requests(field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def slow_requests(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Transactions that keep the storage of every member busy for more than an election timeout."""
-    caller = field.callers[dice.choice(field.nodes).name]
-    wanted_s, ends = min(1.5 * field.election_s, REQUEST_S_MAX), time.monotonic() + seconds
-    field.note(f"slow requests of about {wanted_s:g} s")
+    caller = cluster.callers[dice.choice(cluster.nodes).name]
+    wanted_s, ends = min(1.5 * cluster.election_s, REQUEST_S_MAX), time.monotonic() + seconds
+    cluster.note(f"slow requests of about {wanted_s:g} s")
     ranges = 20
     with suppress(grpc.RpcError):
         await _create_jobs(caller)
         while time.monotonic() < ends:
             took_s = await _sort_jobs(caller, ranges)
-            field.note(f"a request with {ranges} ranges took {took_s:.2f} s")
+            cluster.note(f"a request with {ranges} ranges took {took_s:.2f} s")
             ranges = max(1, min(TXN_OPS_MAX - 1, int(ranges * min(4.0, wanted_s / took_s))))
             await asyncio.sleep(min(took_s, 1.0))
 
@@ -62,7 +62,7 @@ async def _sort_jobs(caller: AsyncCaller, times: int) -> float:
 
 
 @fault("far members", several)
-async def far_members(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    round_trip_s = min(ROUND_TRIP_S_MAX, dice.uniform(0.5, 0.65) * field.election_s)
+async def far_members(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    round_trip_s = min(ROUND_TRIP_S_MAX, dice.uniform(0.5, 0.65) * cluster.election_s)
     rule = Rule(distance_s=round_trip_s / 2)
-    await network.during(field, f"round trips of {round_trip_s:.2f} s", network.everyone(field), rule, seconds)
+    await network.during(cluster, f"round trips of {round_trip_s:.2f} s", network.everyone(cluster), rule, seconds)

@@ -15,7 +15,7 @@ from typing import Final
 
 import grpc
 
-from harness.chaos.cluster import Battlefield, Member
+from harness.chaos.cluster import ChaosCluster, Member
 from harness.chaos.disks import why_no_disks
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, victim
 from harness.nodes.cluster import Service, service_pids
@@ -28,25 +28,25 @@ LOOK_AGAIN_S: Final = 1.0
 BALLAST: Final = "ballast"
 
 
-def _no_disks(field: Battlefield) -> str:
-    return "" if field.has_disks else why_no_disks() or "this run has no disks of its own"
+def _no_disks(cluster: ChaosCluster) -> str:
+    return "" if cluster.has_disks else why_no_disks() or "this run has no disks of its own"
 
 
 @fault("power failure of all nodes", _no_disks, weight=2)
-async def power_failure(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    await _lose_power(field, list(field.nodes), seconds if dice.random() < 0.3 else 0.0)
+async def power_failure(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    await _lose_power(cluster, list(cluster.nodes), seconds if dice.random() < 0.3 else 0.0)
 
 
 @fault("power failure of a node", _no_disks)
-async def power_failure_of_one(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    await _lose_power(field, [anyone_free(field, dice)], seconds)
+async def power_failure_of_one(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    await _lose_power(cluster, [anyone_free(cluster, dice)], seconds)
 
 
-async def _lose_power(field: Battlefield, nodes: list[Member], seconds: float) -> None:
+async def _lose_power(cluster: ChaosCluster, nodes: list[Member], seconds: float) -> None:
     async with AsyncExitStack() as stack:
         for node in nodes:
             await stack.enter_async_context(node.busy)
-        field.note(f"power failure of {' '.join(node.name for node in nodes)}")
+        cluster.note(f"power failure of {' '.join(node.name for node in nodes)}")
         await asyncio.gather(*(asyncio.to_thread(node.kill) for node in nodes))
         try:
             for node in nodes:
@@ -59,11 +59,11 @@ async def _lose_power(field: Battlefield, nodes: list[Member], seconds: float) -
 
 
 @fault("full disk", _no_disks)
-async def full_disk(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = anyone_free(field, dice)
+async def full_disk(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = anyone_free(cluster, dice)
     assert node.disk is not None
     ballast = node.disk.mount_point / BALLAST
-    field.note(f"the disk of {node.name} is full")
+    cluster.note(f"the disk of {node.name} is full")
     node.stopped_by.append("full disk")
     node.may_trace = True
     try:
@@ -71,7 +71,7 @@ async def full_disk(field: Battlefield, dice: random.Random, seconds: float) -> 
         await asyncio.sleep(seconds)
     finally:
         ballast.unlink(missing_ok=True)
-        await asyncio.shield(asyncio.ensure_future(_there_is_room(field, node)))
+        await asyncio.shield(asyncio.ensure_future(_there_is_room(cluster, node)))
         node.stopped_by.remove("full disk")
 
 
@@ -90,30 +90,30 @@ def _fill(path: str) -> None:
         os.close(descriptor)
 
 
-async def _there_is_room(field: Battlefield, node: Member) -> None:
+async def _there_is_room(cluster: ChaosCluster, node: Member) -> None:
     """Disarm the alarm, as an operator would."""
-    await disarm(field)
-    field.note(f"the disk of {node.name} has room")
+    await disarm(cluster)
+    cluster.note(f"the disk of {node.name} has room")
 
 
-async def watch_room(field: Battlefield) -> None:
+async def watch_room(cluster: ChaosCluster) -> None:
     """Disarm alarms that remain although all disks have space. Never returns.
 
     A power cut may bring back the ballast that had been removed before.
     """
     while True:
         await asyncio.sleep(LOOK_AGAIN_S)
-        for node in field.nodes:
+        for node in cluster.nodes:
             if node.disk is not None and "full disk" not in node.stopped_by:
                 (node.disk.mount_point / BALLAST).unlink(missing_ok=True)
-        if not any("full" in why or "ENOSPC" in why for node in field.nodes for why in node.stopped_by):
-            await disarm(field)
+        if not any("full" in why or "ENOSPC" in why for node in cluster.nodes for why in node.stopped_by):
+            await disarm(cluster)
 
 
-async def disarm(field: Battlefield) -> None:
+async def disarm(cluster: ChaosCluster) -> None:
     """Disarm all alarms of full disks on the members that answer."""
     request = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET)
-    for caller in field.callers.values():
+    for caller in cluster.callers.values():
         try:
             for alarm in (await caller.unary("Maintenance/Alarm", request, 2.0)).alarms:
                 off = rpc_pb2.AlarmRequest(
@@ -147,16 +147,16 @@ INJECTIONS: Final[Mapping[str, tuple[tuple[Service, ...], str]]] = {
 }
 
 
-async def inject(name: str, field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def inject(name: str, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     services, rule = INJECTIONS[name]
-    node, service = await victim(field, dice), dice.choice(services)
+    node, service = await victim(cluster, dice), dice.choice(services)
     pids = service_pids(node, service)
     if not pids:
         raise NotNow
     first = dice.randrange(1, 40)
     rule = rule.format(n=first, m=first + dice.randrange(1, 30), microseconds=dice.randrange(10_000, 400_000))
     calls = rule.partition(":")[0]
-    field.note(f"{name}: {service} of {node.name}, {rule}")
+    cluster.note(f"{name}: {service} of {node.name}, {rule}")
     node.stopped_by.append(name)
     node.may_trace = node.may_trace or "slow" not in name
     command = ["strace", "-f", "-qq", "-o", "/dev/null", "-p", str(pids[0]), f"--trace={calls}", f"--inject={rule}"]
@@ -165,9 +165,9 @@ async def inject(name: str, field: Battlefield, dice: random.Random, seconds: fl
         await asyncio.sleep(seconds)
     finally:
         await _ended(tracer)
-        field.note(f"{name} is over")
+        cluster.note(f"{name} is over")
         if name.startswith("ENOSPC"):
-            await disarm(field)
+            await disarm(cluster)
         node.stopped_by.remove(name)
 
 
@@ -189,28 +189,28 @@ for _name in INJECTIONS:
 
 
 @fault("wall clock jumps at a restart", lambda _: "" if FAKETIME_LIBRARY else "libfaketime is not installed")
-async def wall_clock(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = anyone_free(field, dice)
+async def wall_clock(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = anyone_free(cluster, dice)
     jump_s = dice.choice((-86_400, -3600, -5, 5, 3600, 86_400 * 30))
     faked = {**FAKED_WALL_CLOCK, "FAKETIME": f"{jump_s:+d}"}
     node.may_trace = True
     product = replace(node.plain, environment={**node.plain.environment, **faked})
-    await restart_as(field, node, product, f"{jump_s:+d} s")
+    await restart_as(cluster, node, product, f"{jump_s:+d} s")
 
 
 @fault("monotonic clock jumps at a restart", lambda _: "" if time_namespaces() else "time namespaces take root")
-async def monotonic_clock(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = anyone_free(field, dice)
+async def monotonic_clock(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = anyone_free(cluster, dice)
     jump_s = str(dice.choice((1000, 86_400, 86_400 * 100)))
     elsewhere = ("unshare", "--time", "--monotonic", jump_s, "--boottime", jump_s)
     product = replace(node.plain, command=(*elsewhere, *node.plain.command))
-    await restart_as(field, node, product, f"monotonic +{jump_s} s")
+    await restart_as(cluster, node, product, f"monotonic +{jump_s} s")
 
 
-async def restart_as(field: Battlefield, node: Member, product: Product, what: str) -> None:
+async def restart_as(cluster: ChaosCluster, node: Member, product: Product, what: str) -> None:
     """Kill the node and start it as this product. `what` describes its clock."""
     async with node.busy:
-        field.note(f"restart {node.name} with its clock at {what}")
+        cluster.note(f"restart {node.name} with its clock at {what}")
         await asyncio.to_thread(node.kill)
         node.product = product
         node.start()

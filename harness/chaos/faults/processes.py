@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 
-from harness.chaos.cluster import Battlefield, Member, until_ready
+from harness.chaos.cluster import ChaosCluster, Member, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, several, victim
 from harness.nodes.cluster import SERVICES, Service, service_pids
 from quorate.testing import members
@@ -34,27 +34,27 @@ def _signal(pids: list[int], number: int) -> None:
             os.kill(pid, number)
 
 
-async def kill_service(service: Service, field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = await victim(field, dice)
+async def kill_service(service: Service, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = await victim(cluster, dice)
     with node.in_trouble("kill"):
         for _ in range(dice.randrange(KILLS_MAX) + 1):
             pids = service_pids(node, service)
-            field.note(f"kill {service} of {node.name} {pids}")
+            cluster.note(f"kill {service} of {node.name} {pids}")
             _signal(pids, signal.SIGKILL)
             await asyncio.sleep(min(seconds, 1.5))
 
 
-async def pause_service(service: Service, field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = await victim(field, dice)
+async def pause_service(service: Service, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = await victim(cluster, dice)
     pids = service_pids(node, service)
     node.paused_pids.update(pids)
-    await _pause(field, node, pids, service, seconds)
+    await _pause(cluster, node, pids, service, seconds)
     if seconds >= RESTARTED_WITHIN_S and set(pids) & set(members.marked(node.mark)):
-        field.late(f"{service} of {node.name} stood still for {seconds:.0f} s and was not restarted")
+        cluster.late(f"{service} of {node.name} stood still for {seconds:.0f} s and was not restarted")
 
 
-async def _pause(field: Battlefield, node: Member, pids: list[int], what: str, seconds: float) -> None:
-    field.note(f"pause {what} of {node.name}")
+async def _pause(cluster: ChaosCluster, node: Member, pids: list[int], what: str, seconds: float) -> None:
+    cluster.note(f"pause {what} of {node.name}")
     with node.in_trouble("pause"):
         _signal(pids, signal.SIGSTOP)
         try:
@@ -62,7 +62,7 @@ async def _pause(field: Battlefield, node: Member, pids: list[int], what: str, s
         finally:
             alive = set(members.marked(node.mark))
             _signal([pid for pid in pids if pid in alive], signal.SIGCONT)
-            field.note(f"continue {what} of {node.name}")
+            cluster.note(f"continue {what} of {node.name}")
 
 
 for _service in SERVICES:
@@ -71,10 +71,10 @@ for _service in SERVICES:
 
 
 @fault("stutter")
-async def stutter(field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def stutter(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Pause and continue a process again and again, as on an overloaded machine."""
-    node, service = await victim(field, dice), dice.choice(SERVICES)
-    field.note(f"stutter {service} of {node.name}")
+    node, service = await victim(cluster, dice), dice.choice(SERVICES)
+    cluster.note(f"stutter {service} of {node.name}")
     ends = asyncio.get_running_loop().time() + seconds
     with node.in_trouble("stutter"):
         while asyncio.get_running_loop().time() < ends:
@@ -89,39 +89,39 @@ async def stutter(field: Battlefield, dice: random.Random, seconds: float) -> No
 
 
 @fault("pause node")
-async def pause_node(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = await victim(field, dice)
-    await _pause(field, node, members.marked(node.mark), "all", seconds)
+async def pause_node(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = await victim(cluster, dice)
+    await _pause(cluster, node, members.marked(node.mark), "all", seconds)
 
 
 @fault("pause all nodes")
-async def pause_all(field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def pause_all(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     async with asyncio.TaskGroup() as group:
-        for node in field.nodes:
+        for node in cluster.nodes:
             await asyncio.sleep(dice.random() * 0.1)
-            group.create_task(_pause(field, node, members.marked(node.mark), "all", min(seconds, 3.0)))
+            group.create_task(_pause(cluster, node, members.marked(node.mark), "all", min(seconds, 3.0)))
 
 
 @fault("kill supervisor")
-async def kill_supervisor(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    """Kill the supervisor. The kernel then ends its services, and `watch_over` restarts the node."""
-    node = await victim(field, dice)
+async def kill_supervisor(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    """Kill the supervisor. The kernel then ends its services, and `supervise_all` restarts the node."""
+    node = await victim(cluster, dice)
     if node.busy.locked():
         raise NotNow
     node.stopped_by.append("kill supervisor")
     try:
-        field.note(f"kill the supervisor of {node.name}")
+        cluster.note(f"kill the supervisor of {node.name}")
         if node.process is not None:
             node.process.kill()
         await asyncio.sleep(max(1.0, seconds))
-        await field.look_after(node)  # in case `watch_over` was waiting for another node
+        await cluster.supervise(node)  # in case `supervise_all` was waiting for another node
     finally:
         node.stopped_by.remove("kill supervisor")
 
 
-async def down(field: Battlefield, node: Member, seconds: float, how: str) -> None:
+async def down(cluster: ChaosCluster, node: Member, seconds: float, how: str) -> None:
     """Keep a node down for a while. The caller holds its lock."""
-    field.note(f"{how} {node.name}")
+    cluster.note(f"{how} {node.name}")
     if how == "stop":
         if node.process is not None:
             node.process.terminate()
@@ -131,49 +131,49 @@ async def down(field: Battlefield, node: Member, seconds: float, how: str) -> No
     try:
         await asyncio.sleep(seconds)
     finally:
-        field.note(f"start {node.name}")
+        cluster.note(f"start {node.name}")
         node.start()
 
 
 @fault("kill node", weight=2)
-async def kill_node(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = anyone_free(field, dice)
+async def kill_node(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = anyone_free(cluster, dice)
     async with node.busy:
-        await down(field, node, seconds, "kill")
+        await down(cluster, node, seconds, "kill")
 
 
 @fault("kill leader node")
-async def kill_leader(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = await field.leader(1.0)
+async def kill_leader(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = await cluster.leader(1.0)
     if node is None or node.busy.locked():
         raise NotNow
     async with node.busy:
-        await down(field, node, seconds, "kill")
+        await down(cluster, node, seconds, "kill")
 
 
 @fault("stop leader node")
-async def stop_leader(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = await field.leader(1.0)
+async def stop_leader(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = await cluster.leader(1.0)
     if node is None or node.busy.locked():
         raise NotNow
     async with node.busy:
-        await down(field, node, seconds, "stop")
+        await down(cluster, node, seconds, "stop")
 
 
 @fault("kill all nodes")
-async def kill_all(field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def kill_all(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     async with AsyncExitStack() as stack:
-        for node in field.nodes:
+        for node in cluster.nodes:
             await stack.enter_async_context(node.busy)
-        field.note("kill all nodes")
-        await asyncio.gather(*(asyncio.to_thread(node.kill) for node in field.nodes))
-        for node in field.nodes:
+        cluster.note("kill all nodes")
+        await asyncio.gather(*(asyncio.to_thread(node.kill) for node in cluster.nodes))
+        for node in cluster.nodes:
             node.start()
 
 
 @fault("rolling restart", several)
-async def rolling_restart(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    for node in dice.sample(field.nodes, len(field.nodes)):
+async def rolling_restart(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    for node in dice.sample(cluster.nodes, len(cluster.nodes)):
         async with node.busy:
-            await down(field, node, 0.0, dice.choice(("stop", "kill")))
-        await until_ready(field, node, 10.0)
+            await down(cluster, node, 0.0, dice.choice(("stop", "kill")))
+        await until_ready(cluster, node, 10.0)

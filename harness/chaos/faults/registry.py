@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
-from harness.chaos.cluster import Battlefield, Member
+from harness.chaos.cluster import ChaosCluster, Member
 
-Act = Callable[[Battlefield, random.Random, float], Awaitable[None]]
-Need = Callable[[Battlefield], str]  # reason why the fault is impossible here; empty if it is possible
+Act = Callable[[ChaosCluster, random.Random, float], Awaitable[None]]
+Need = Callable[[ChaosCluster], str]  # reason why the fault is impossible here; empty if it is possible
 
 
 class NotNow(Exception):
@@ -41,20 +41,20 @@ def fault(name: str, need: Need = lambda _: "", weight: int = 1) -> Callable[[Ac
     return enter
 
 
-def several(field: Battlefield) -> str:
+def several(cluster: ChaosCluster) -> str:
     """Condition of faults that need more than one node."""
-    return "" if len(field.nodes) > 1 else "there is one node"
+    return "" if len(cluster.nodes) > 1 else "there is one node"
 
 
-async def victim(field: Battlefield, dice: random.Random) -> Member:
+async def victim(cluster: ChaosCluster, dice: random.Random) -> Member:
     """The leader half of the time, else a random member."""
-    leader = await field.leader(1.0) if dice.random() < 0.5 else None
-    return leader or dice.choice(field.nodes)
+    leader = await cluster.leader(1.0) if dice.random() < 0.5 else None
+    return leader or dice.choice(cluster.nodes)
 
 
-def anyone_free(field: Battlefield, dice: random.Random) -> Member:
+def anyone_free(cluster: ChaosCluster, dice: random.Random) -> Member:
     """A random node that no other fault is stopping or starting."""
-    free = [node for node in field.nodes if not node.busy.locked()]
+    free = [node for node in cluster.nodes if not node.busy.locked()]
     if not free:
         raise NotNow
     return dice.choice(free)

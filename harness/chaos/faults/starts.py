@@ -9,7 +9,7 @@ import signal
 from contextlib import suppress
 from typing import Final
 
-from harness.chaos.cluster import Battlefield
+from harness.chaos.cluster import ChaosCluster
 from harness.chaos.faults import network
 from harness.chaos.faults.processes import down
 from harness.chaos.faults.registry import anyone_free, fault, several
@@ -20,15 +20,15 @@ START_S: Final = 3.0  # about the time until a member serves
 
 
 @fault("kill a member while it starts")
-async def kill_while_starting(field: Battlefield, dice: random.Random, seconds: float) -> None:
+async def kill_while_starting(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Kill one of its services, or the whole node, at random moments of two starts."""
-    node = anyone_free(field, dice)
+    node = anyone_free(cluster, dice)
     async with node.busy:
         for _ in range(2):
-            await down(field, node, 0.0, "kill")
+            await down(cluster, node, 0.0, "kill")
             await asyncio.sleep(dice.uniform(0.0, START_S))
             service = dice.choice(SERVICES)
-            field.note(f"kill {service} of {node.name} while it starts")
+            cluster.note(f"kill {service} of {node.name} while it starts")
             for pid in service_pids(node, service):
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
@@ -36,9 +36,9 @@ async def kill_while_starting(field: Battlefield, dice: random.Random, seconds: 
 
 
 @fault("a member starts behind a partition", several)
-async def start_isolated(field: Battlefield, dice: random.Random, seconds: float) -> None:
-    node = anyone_free(field, dice)
-    pairs = [pair for pair in network.everyone(field) if field.nodes.index(node) in pair]
+async def start_isolated(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+    node = anyone_free(cluster, dice)
+    pairs = [pair for pair in network.everyone(cluster) if cluster.nodes.index(node) in pair]
     async with asyncio.TaskGroup() as group, node.busy:
-        group.create_task(network.during(field, "isolated", pairs, Rule(cut=True), START_S + seconds))
-        await down(field, node, 0.0, "kill")
+        group.create_task(network.during(cluster, "isolated", pairs, Rule(cut=True), START_S + seconds))
+        await down(cluster, node, 0.0, "kill")

@@ -16,7 +16,7 @@ import pytest
 
 from harness.simulation.bugs import answers, log, rights, storage
 from harness.simulation.bugs import sick_members as sick
-from harness.simulation.whole.plan import WIDE, Links, Plan, Visitor, draw, with_people
+from harness.simulation.whole.plan import WIDE, Links, Plan, Visitor, draw, with_users
 from harness.simulation.whole.run import Outcome, run
 from harness.simulation.whole.system import world
 from harness.simulation.whole.system.world import MS, SECOND
@@ -70,7 +70,7 @@ def plan_of(bug: Bug, seed: int) -> Plan:
     if bug.is_far:
         knobs = {**plan.knobs, "heartbeat_ms": 700, "election_ms": 7000}
         plan = plan.without(knobs=knobs, weather={**plan.weather, "distance": 500 * MS})
-    return with_people(plan, bug.users) if bug.users else plan
+    return with_users(plan, bug.users) if bug.users else plan
 
 
 def notices(bug: Bug, seed: int, events_max: int = EVENTS_MAX) -> Outcome:

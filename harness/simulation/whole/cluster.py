@@ -14,9 +14,8 @@ from typing import cast
 
 from harness.faults.failing_sqlite import Failure, failing
 from harness.simulation.whole.config import NodeKnobs, peer_url
-from harness.simulation.whole.faults.versions import OLD
 from harness.simulation.whole.network import SimNetwork, Weather
-from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.node import OLD, SimNode
 from harness.simulation.whole.plan import OF_SQLITE, Plan
 from harness.simulation.whole.rules.ledger import Ledger, demand
 from harness.simulation.whole.system import disk as disks
@@ -49,7 +48,7 @@ class SimCluster:
         buses[0].lane_bytes = plan.links.lane_bytes
         self.world_calm = False  # all faults are over
         self.may_fail = False  # an active fault may end a process
-        self.may_rot = False
+        self.may_corrupt = False
         self.rounds_served = 0  # in which all members of a healthy majority served (`rules/service.py`)
         self.leases_judged = 0  # that had to end during the faults, and did (`rules/expiry.py`)
         self.is_changing = False
@@ -167,7 +166,7 @@ class SimCluster:
             state, other = node.storage.state, node.consensus.driver
             if state is None or other is None or other.core.leader_id != leader.member_id:
                 return False
-            if node.has_rotted and not node.consensus.has_healed:
+            if node.is_corrupted and not node.consensus.has_healed:
                 return False
             if state.database.marks.applied_index != goal or not node.api.is_open:
                 return False

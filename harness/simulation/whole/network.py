@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
+import json
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from http import HTTPStatus
 
-from harness.simulation.whole import courier
-from harness.simulation.whole.system.world import SECOND, World, below
+from harness.simulation.whole.config import peer_url
+from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.system.world import MS, SECOND, Process, World, below
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import handshake
 from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
 from quorate.consensus.peers.snapshot_transfer import Snapshot
+from quorate.consensus.raft import messages as raft
 from quorate.consensus.raft.messages import Forward
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.node import SimNode
-
+from quorate.consensus.recovery import replacement
+from quorate.consensus.recovery.replacement import ANSWER_TIMEOUT_S, Claim, Grant, NotGranted
 
 # Streams between members repeat nothing. Raft tolerates repeated messages, but a forwarded proposal must arrive only
 # once, and in the order of its stream.
 _ONCE = (Forward, Call, CallReply)
+STALL = 5 * SECOND  # a snapshot's stream without progress for this long is aborted
 REDIAL = 2 * SECOND  # between two attempts of a removed member to connect
 
 
@@ -49,6 +51,12 @@ class SimNetwork:
         self.by_id: dict[int, SimNode] = {}
         self.encodes = encodes
         self.sent = self.lost = 0
+
+    def seen_from(self, node: SimNode) -> NodeNetwork:
+        return NodeNetwork(self, node)
+
+    def id_requests(self, node: SimNode) -> IdRequests:
+        return IdRequests(node)
 
     def is_cut(self, sender: int, receiver: int) -> bool:
         return self.cut.get((sender, receiver), 0) > self.world.now
@@ -83,7 +91,7 @@ class SimNetwork:
             return
         driver = receiver.consensus.driver
         if driver is not None and message.from_id in driver.membership.removed:
-            self.by_id[message.from_id].consensus.turn_away(message.from_id)  # like the handshake of a real connection
+            self.by_id[message.from_id].consensus.reject(message.from_id)  # like the handshake of a real connection
         elif not (_is_exposed(sender := self.by_id[message.from_id], receiver) or _is_exposed(receiver, sender)):
             receiver.consensus.receive(message)
 
@@ -95,7 +103,7 @@ class SimNetwork:
         driver = node.consensus.driver
         is_cut = self.is_cut(node.number, other.number) or self.is_cut(other.number, node.number)
         if not is_cut and driver is not None and number in driver.membership.removed:
-            other.consensus.turn_away(number)
+            other.consensus.reject(number)
         self.world.after(REDIAL, self.dialled_in_vain, node, number)
 
     def heal(self) -> None:
@@ -146,7 +154,9 @@ class NodeNetwork:
         self._removed = membership.removed
 
     def send_snapshot(self, member: Member, snapshot: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:
-        courier.send(self._node, member.id, snapshot, term, on_end)
+        """Send a snapshot as a whole, after one delay: it arrives complete or not at all."""
+        process = self._node.consensus.process
+        process.soon(process.rng.randint(1, 300) * MS, _arrive, self._node, member.id, snapshot, term, on_end)
 
     def _was_dialled_by(self, number: int) -> bool:
         """Whether the other member opened streams to this one. It may know this member without being known here."""
@@ -167,3 +177,117 @@ class NodeNetwork:
 
     def level_of(self, number: int) -> int | None:
         return None if self.active_since(number) is None else self._network.by_id[number].level
+
+
+def _arrive(node: SimNode, number: int, image: Snapshot, term: int, on_end: Callable[[bool], None]) -> None:
+    """Deliver the last chunk if the link works."""
+    network = node.cluster.network
+    other = network.by_id.get(number)
+    process = node.consensus.process
+    is_lost = (
+        other is None
+        or other.member_id != number
+        or not other.consensus.process.is_up
+        or not image.path.exists()
+        or network.is_cut(node.number, other.number)
+        or process.rng.random() < 0.2
+    )
+    if is_lost:
+        on_end(False)
+        return
+    assert other is not None
+    data = image.path.read_bytes()
+    snapshot = raft.SnapshotMeta(image.index, image.term, image.membership.conf)
+    message = raft.InstallSnapshot(node.member_id, number, term, snapshot)
+    has_ended = False
+
+    def finished(ok: bool) -> None:
+        nonlocal has_ended
+        if not has_ended:
+            has_ended = True
+            on_end(ok)
+
+    def installed() -> None:
+        process.soon(MS, finished, True)
+
+    other.consensus.process.soon(MS, other.consensus.install_snapshot, message, image.membership, data, installed)
+    process.soon(STALL, finished, False)
+
+
+class IdRequests:
+    """A member's requests to others for a new id, one at a time.
+
+    A member with a damaged log makes them when it starts, and the production code blocks meanwhile. Here, its process
+    ends and is started again, and the request continues beside it until it is answered or aborted.
+    """
+
+    def __init__(self, node: SimNode) -> None:
+        self._node = node
+        self._call = 0
+        self._until = 0
+        self._grant: Grant | None = None
+        self._refusal: NotGranted | None = None
+
+    def forget(self) -> None:
+        """Drop the request: its process was killed, and its connection is closed."""
+        self._call += 1
+        self._until = 0
+        self._grant = None
+
+    def request(self, url: str, claim: Claim) -> Grant:
+        """Raises NotGranted until the answer has come."""
+        node = self._node
+        grant, self._grant = self._grant, None
+        if grant is not None:
+            self._until = 0
+            return grant
+        if node.cluster.world.now < self._until:
+            raise NotGranted("not answered yet")
+        refusal, self._refusal = self._refusal, None
+        if refusal is not None:
+            raise refusal
+        for other in node.cluster.nodes:
+            is_next = node.rng.random() < 0.5  # chosen at random, because each start would ask the same member first
+            if peer_url(other.number) == url and _are_connected(node, other) and is_next:
+                self._begin(other, claim)
+        raise NotGranted("asked")
+
+    def _begin(self, other: SimNode, claim: Claim) -> None:
+        self._call += 1
+        self._until = self._node.cluster.world.now + int(ANSWER_TIMEOUT_S * SECOND)
+        host = other.consensus
+        delay = host.process.rng.randint(1, 20) * MS
+        host.process.at(self._node.cluster.world.now + delay, self._decide, other, claim, self._call)
+
+    def _decide(self, other: SimNode, claim: Claim, call: int) -> None:
+        done = _Answer(self, other.consensus.process, call)
+        if other.consensus.member is not None:
+            other.consensus.member.replacing._decide(claim, done)  # type: ignore[arg-type]
+
+    def answered(self, call: int, status: HTTPStatus, body: bytes) -> None:
+        if call != self._call:
+            return
+        self._until = 0
+        if status is HTTPStatus.OK:
+            self._grant = replacement._unpack(json.loads(body))
+        else:
+            self._refusal = replacement.refusal("", status, body)
+
+
+class _Answer:
+    """Receives the final answer of `recovery.replacement`."""
+
+    def __init__(self, id_requests: IdRequests, process: Process, call: int) -> None:
+        self._requests = id_requests
+        self._process = process
+        self._call = call
+
+    def set_result(self, answer: tuple[HTTPStatus, bytes]) -> None:
+        world = self._process.world
+        world.after(self._process.rng.randint(1, 20) * MS, self._requests.answered, self._call, *answer)
+
+
+def _are_connected(one: SimNode, other: SimNode) -> bool:
+    network = one.cluster.network
+    is_cut = network.is_cut(one.number, other.number) or network.is_cut(other.number, one.number)
+    return other is not one and other.consensus.process.is_up and not is_cut

@@ -8,30 +8,30 @@ from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, Protocol, cast
 
 from harness.faults.failing_sqlite import FULL, IO_ERRORS, Failure
 from harness.simulation.whole.config import NodeKnobs, make_config, peer_url
-from harness.simulation.whole.courier import write_image
-from harness.simulation.whole.faults.bit_flips import Asking, Waits
-from harness.simulation.whole.network import NodeNetwork
-from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
+from harness.simulation.whole.plan import SLOW_KEY, Plan, slow_request_time
 from harness.simulation.whole.system import threads
 from harness.simulation.whole.system.bus import buses
 from harness.simulation.whole.system.disk import Disk
+from harness.simulation.whole.system.installed import System
 from harness.simulation.whole.system.loop import Future, Loop, new_loop
-from harness.simulation.whole.system.world import MS, SECOND, Clock, Died, Process, Violation
+from harness.simulation.whole.system.world import MS, SECOND, Clock, Died, Process, Violation, Waits, World
+from quorate.api import assembly
 from quorate.api.calls.identities import Callers
-from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
-from quorate.api.calls.stamps import Stamper
 from quorate.api.calls.watches import Watches
-from quorate.consensus.log.wal import NoSpace
+from quorate.api.credentials.tokens import JsonWebTokens
+from quorate.consensus.log.wal import NoSpace, Wal
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver, LogFailed
 from quorate.consensus.member import Host, LocalMember
 from quorate.consensus.members.membership import Membership
 from quorate.consensus.peers.frames import PeerMessage
+from quorate.consensus.peers.snapshot_transfer import received_path
+from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import InstallSnapshot
 from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.start import bootstrap
@@ -45,16 +45,58 @@ from quorate.storage.service import IDLE_MS
 from quorate.storage.service import Service as Storage
 from quorate.watch.service import Service as Watch
 from quorate.wire import levels, system
-from quorate.wire.messages import Kind, Part
+from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
 
-if TYPE_CHECKING:
-    from harness.simulation.whole.cluster import SimCluster
-
+OLD = 0  # the level of version 0.1.0
 WAL_HEADER_BYTES = 32  # SQLite's; its salts change when the file is started over
 AT_ONCE = Patience(total_s=0.0)  # no time passes while a process starts
 LOSS = ("the log is damaged", "the database was lost", "the log was replaced or lost", "different histories")
 TURN = 20  # microseconds between two turns of a busy loop
+
+
+class Observer(Protocol):
+    """Checks what nodes do (`rules/ledger.py`)."""
+
+    def watch_log(self, node: SimNode, wal: Wal) -> None: ...
+    def watch_storage(self, node: SimNode, service: Storage) -> None: ...
+    def check(self, node: SimNode, core: RaftCore) -> None: ...
+    def check_promise(self, node: SimNode, message: PeerMessage) -> None: ...
+    def ended(self, node: SimNode) -> None: ...
+
+
+class Links(Protocol):
+    """The network between nodes (`network.py`)."""
+
+    by_id: dict[int, SimNode]
+
+    def seen_from(self, node: SimNode) -> Any: ...
+    def id_requests(self, node: SimNode) -> Any: ...
+    def is_cut(self, sender: int, receiver: int) -> bool: ...
+
+
+class Surroundings(Protocol):
+    """The cluster as far as a node uses it (`cluster.py`)."""
+
+    world: World
+    system: System
+    plan: Plan
+    base: str
+    signer: JsonWebTokens | None
+    nodes: list[SimNode]
+    refusals: list[str]
+    may_fail: bool
+    may_corrupt: bool
+    is_resting: bool
+
+    @property
+    def ledger(self) -> Observer: ...
+    @property
+    def network(self) -> Links: ...
+    @property
+    def had_wrong_clocks(self) -> bool: ...
+    def fetch_members(self, url: str, timeout_s: float, /) -> Known: ...
+    def leader(self) -> SimNode | None: ...
 
 
 class ConsensusHost:
@@ -75,13 +117,13 @@ class ConsensusHost:
         cluster = node.cluster
         process = self.process
         self.loop = new_loop(process)
-        hooks = Hooks(node.asking.ask) if cluster.may_rot else None
+        hooks = Hooks(node.id_requests.request) if cluster.may_corrupt else None
         start = bootstrap.start(node.config, cluster.fetch_members, node.knobs.segment_bytes, hooks, AT_ONCE)
         node.member_id, node.cluster_id = start.meta.member_id, start.meta.membership.cluster_id
         cluster.network.by_id[node.member_id] = node
         cluster.ledger.watch_log(node, start.wal)
         endpoint = Endpoint(node.config.run_path, Address(Part.CONSENSUS))
-        network, rng = NodeNetwork(cluster.network, node), random.Random(process.rng.getrandbits(48))
+        network, rng = cluster.network.seen_from(node), random.Random(process.rng.getrandbits(48))
         self.member = LocalMember(node.config, start, endpoint, network, Host(self._removed), rng, node.level)
         driver = self.driver = self.member.driver
         core = driver.core._state
@@ -92,12 +134,12 @@ class ConsensusHost:
         network.update(driver.membership)
         driver.start(hasten=start.is_new or process.rng.random() < 0.5)
 
-    def turn_away(self, number: int) -> None:
+    def reject(self, number: int) -> None:
         """A peer rejects a removed member. This machine may run another member by now."""
         if self.process.is_up and number == self.node.member_id:
-            self.process.at(self.process.world.now, self._turned_away, number)
+            self.process.at(self.process.world.now, self._on_rejected, number)
 
-    def _turned_away(self, number: int) -> None:
+    def _on_rejected(self, number: int) -> None:
         if number == self.node.member_id:  # the process may have restarted with another id meanwhile
             self._removed()
 
@@ -123,13 +165,15 @@ class ConsensusHost:
         if self.driver is not None:
             self.driver.enqueue([message])
 
-    def take_snapshot(
+    def install_snapshot(
         self, message: InstallSnapshot, membership: Membership, data: bytes, done: Callable[[], None]
     ) -> None:
         """Install an image that has arrived completely."""
         assert self.driver is not None
         self.process.step()
-        write_image(self.node, message.snapshot.index, data)
+        directory = self.node.config.database_path.parent
+        directory.mkdir(parents=True, exist_ok=True)
+        received_path(directory, message.snapshot.index).write_bytes(data)
         self.process.step()
         self.driver.install_snapshot(message, membership)
         self.driver.turn()
@@ -216,7 +260,7 @@ class StorageHost(TurnHost):
     def _open(self, image: Path | None) -> None:
         """Open the database as storage's main function does: ignore a damaged image, set a damaged database aside."""
         if image is not None:
-            with suppress(images.BadSnapshot) if self.node.cluster.may_rot else nullcontext():
+            with suppress(images.BadSnapshot) if self.node.cluster.may_corrupt else nullcontext():
                 images.install(image, self.node.config.database_path)
         try:
             self._begin()
@@ -224,7 +268,7 @@ class StorageHost(TurnHost):
             self._set_aside(error)
 
     def _set_aside(self, error: Exception) -> None:
-        if not self.node.cluster.may_rot or (isinstance(error, sqlite3.DatabaseError) and not means_damage(error)):
+        if not self.node.cluster.may_corrupt or (isinstance(error, sqlite3.DatabaseError) and not means_damage(error)):
             raise error
         path = self.node.config.database_path
         state, service, self.state, self.service = self.state, self.service, None, None
@@ -247,11 +291,11 @@ class StorageHost(TurnHost):
         endpoint = Endpoint(config.run_path, Address(Part.STORAGE))
         self.service = Storage(self.state, endpoint, config, system.clock, logs.named("storage"), is_anew=is_anew)
         node.cluster.ledger.watch_storage(node, self.service)
-        self._take_time(self.service)
+        self._slow_down(self.service)
         self.opened_at = process.true_now
         self.serve(endpoint)
 
-    def _take_time(self, service: Storage) -> None:
+    def _slow_down(self, service: Storage) -> None:
         """Let slow requests take their time, which differs between members by a factor of up to three."""
         apply = service._apply
 
@@ -375,19 +419,9 @@ class ApiHost:
     def boot(self) -> None:
         self.loop = new_loop(self.process)
         config = self.node.config
-        ring = Ring(Endpoint(config.run_path, Address(Part.API)), config.election_timeout / 1000)
-        watches = Watches(ResponseHeaders(ring).at)
-
-        def send(*parts: bytes) -> None:
-            ring.watch.send(Kind.WATCH, *parts)
-            ring.flush_soon()
-
-        ring.on_message(Part.WATCH, Kind.DELIVER, watches.deliver)
-        ring.on_open(Part.WATCH, lambda _hello: watches.opened(send))
-        self.callers = Callers(ring, self.node.cluster.signer, config.auth_token_ttl)
-        if config.record_changes:
-            Stamper(ring)
-        self.ring, self.watches = ring, watches
+        self.ring = assembly.make_ring(config, 0)
+        self.watches = assembly.make_watches(self.ring)
+        self.callers = assembly.make_callers(config, self.ring, self.node.cluster.signer)
 
     @property
     def is_open(self) -> bool:
@@ -405,7 +439,7 @@ class SimNode:
     """A machine of the cluster: clock, disk, processes and their supervisor."""
 
     def __init__(
-        self, cluster: SimCluster, number: int, founders: dict[str, int], state: str, knobs: NodeKnobs
+        self, cluster: Surroundings, number: int, founders: dict[str, int], state: str, knobs: NodeKnobs
     ) -> None:
         world = cluster.world
         self.cluster = cluster
@@ -418,8 +452,8 @@ class SimNode:
         self.clock = Clock(world, self.rng.randrange(1, 1000) * SECOND)
         self.disk = Disk(random.Random(f"{world.seed} disk {number}"))
         self.member_id = self.cluster_id = 0
-        self.asking = Asking(self)
-        self.has_rotted = False
+        self.id_requests = cluster.network.id_requests(self)
+        self.is_corrupted = False
         self.level = levels.KNOWN  # of the features that the installed version knows; 0 for version 0.1.0
         self.is_gone = False  # removed from the cluster
         self.down_until = 0
@@ -493,7 +527,7 @@ class SimNode:
             elif host is self.consensus:
                 self.consensus.driver = self.consensus.member = None
                 if not isinstance(why, Waits):
-                    self.asking.forget()
+                    self.id_requests.forget()
                 self.cluster.ledger.ended(self)
             self._judge(why, host)
             if not self.is_gone:
@@ -504,14 +538,14 @@ class SimNode:
     def _judge(self, why: BaseException | None, host: Any) -> None:
         if why is None or isinstance(why, Died | Waits):
             return
-        if tells_loss(why) and not (self.has_rotted or self.disk.has_lied):
+        if means_loss(why) and not (self.is_corrupted or self.disk.has_lied):
             raise Violation(f"{host.process.name} lost durable data without a fault: {why}")
         if isinstance(why, OperatorError) and self.level < levels.KNOWN and "this version does not know" in str(why):
             self.cluster.refusals.append(f"{host.process.name}: {why}")
             self.level = levels.KNOWN  # the operator does as the sentence says
             return
         if isinstance(why, LogFailed | NoSpace | DamagedLog | StartAgain) and (
-            self.cluster.may_fail or self.has_rotted
+            self.cluster.may_fail or self.is_corrupted
         ):
             return
         if isinstance(why, OSError | OperatorError | sqlite3.OperationalError) and self.cluster.may_fail:
@@ -548,7 +582,7 @@ class SimNode:
         return Known(known.cluster_id, known.ordered(), driver.membership_currency()[1])
 
 
-def tells_loss(why: BaseException) -> bool:
+def means_loss(why: BaseException) -> bool:
     """True if a process ended because durable data is missing."""
     return isinstance(why, DamagedLog) or (isinstance(why, OperatorError) and any(word in str(why) for word in LOSS))
 

@@ -159,14 +159,14 @@ def draw(seed: int, kinds: tuple[str, ...] = (), length: int = 0) -> Plan:
 
 
 def draw_surroundings(plan: Plan) -> Plan:
-    """Add users to some plans: a warden, guests and an outsider. In others, the processes of a node exchange data in
-    small portions, so that a replay takes many turns.
+    """Add users to some plans: an administrator, guests and an outsider. In others, the processes of a node exchange
+    data in small portions, so that a replay takes many turns.
     """
     rng = random.Random(f"surroundings {plan.seed}")
     lanes = random.Random(f"express {plan.seed}").choice((True, True, False, Sometimes()))
     plan = plan.without(constants={**plan.constants, "IS_ON": lanes})
     if rng.random() < PEOPLED:
-        plan = with_people(plan, rng.choice(("simple", "simple", "jwt")))
+        plan = with_users(plan, rng.choice(("simple", "simple", "jwt")))
     if random.Random(f"values {plan.seed}").random() < SPARSE:
         plan = plan.without(visitors=(plan.visitors[0]._replace(kind="sparse"), *plan.visitors[1:]))
     if rng.random() < NARROW:
@@ -266,7 +266,7 @@ def with_losses(plan: Plan, share: float = FORGETFUL) -> Plan:
     return plan.without(faults=tuple(sorted((*plan.faults, *more))))
 
 
-def with_people(plan: Plan, users: str) -> Plan:
+def with_users(plan: Plan, users: str) -> Plan:
     """The plan with users and auth."""
     rng = random.Random(f"users {plan.seed}")
     think = max(visitor.think for visitor in plan.visitors)

@@ -14,7 +14,7 @@ from harness.checking.rights import check_rights
 from harness.checking.watches import Log, Watching, check_watch
 from harness.simulation.whole.clients.callers import Client, Histories, Keys, Leases, Locks, Sparse, Stale, Transactions
 from harness.simulation.whole.clients.impatient import Impatient
-from harness.simulation.whole.clients.rights import Guest, Outsider, Warden
+from harness.simulation.whole.clients.rights import Administrator, Guest, Outsider
 from harness.simulation.whole.clients.watchers import Watcher
 from harness.simulation.whole.cluster import SimCluster, simulated
 from harness.simulation.whole.faults.kinds import attack
@@ -32,7 +32,7 @@ CLIENTS: dict[str, type[Client]] = {
     "transactions": Transactions,
     "leases": Leases,
     "locks": Locks,
-    "warden": Warden,
+    "warden": Administrator,
     "guest": Guest,
     "outsider": Outsider,
 }

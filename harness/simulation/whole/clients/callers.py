@@ -14,7 +14,7 @@ from harness.checking.abandoned import Abandoned
 from harness.checking.history import Fate, Kind, Operation, Txn
 from harness.checking.leases import Fenced, Leasing, Renewal
 from harness.checking.rights import NEVER, Grant, Visit
-from harness.simulation.whole.clients.users import UNAUTHORIZED, WORKER, Person
+from harness.simulation.whole.clients.users import UNAUTHORIZED, WORKER, User
 from harness.simulation.whole.system.world import MS, SECOND
 from quorate.api.calls.protocols import Cancel
 from quorate.proto import rpc_pb2 as rpc
@@ -69,7 +69,7 @@ class Client:
         self.node: SimNode = self.rng.choice(cluster.nodes)
         self.calls = 0
         self.is_over = False
-        self.person = Person(WORKER, self.rng) if cluster.plan.users else None
+        self.user = User(WORKER, self.rng) if cluster.plan.users else None
         self._values = 0
 
     @property
@@ -132,8 +132,8 @@ class Client:
                 if error is None:
                     self.histories.answered += 1
                 else:
-                    if self.person is not None:
-                        self.person.refused(error)
+                    if self.user is not None:
+                        self.user.refused(error)
                     self.histories.failed[error.text] = self.histories.failed.get(error.text, 0) + 1
                     if self.rng.random() < 0.5:
                         self.move()
@@ -155,10 +155,10 @@ class Client:
                 except CallFailed as failure:
                     done(failure.error, b"")
 
-            if self.person is None:
+            if self.user is None:
                 send(None, b"")
             else:
-                self.person.enter(api, send)
+                self.user.enter(api, send)
 
         def cancel() -> None:
             for each in filter(None, cancels):
@@ -394,13 +394,13 @@ class Leases(Transactions):
             kept = leasing
             ttl = 0
             if error is None:
-                is_named = self.person is not None
+                is_named = self.user is not None
                 ttl = rpc.LeaseKeepAliveResponse.FromString(body).TTL if is_named else ttl_of(body)
             if ttl > 0:
                 kept = leasing._replace(renewals=[*leasing.renewals, renewal(invoked, self.world.now, ttl)])
             self._keep(kept, times - 1)
 
-        if self.person is None:
+        if self.user is None:
             self.call(Op.LEASE_RENEW, leasing.lease.to_bytes(8, "little"), answered)
         else:  # api does the same for callers with a name
             request = rpc.LeaseKeepAliveRequest(ID=leasing.lease).SerializeToString()

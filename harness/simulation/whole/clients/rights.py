@@ -1,5 +1,5 @@
-"""Users whose rights change: a warden grants and revokes rights, guests use them, and strangers have none. The rules
-are in `checking.rights`.
+"""Users whose rights change: an administrator grants and revokes rights, guests use them, and strangers have none. The
+rules are in `checking.rights`.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from harness.simulation.whole.clients.users import (
     TOKEN_TROUBLE,
     UNAUTHORIZED,
     WORKER,
-    Person,
-    Stranger,
+    Anonymous,
+    User,
 )
 from harness.simulation.whole.system.world import MS, SECOND
 from quorate.proto import auth_pb2
@@ -59,12 +59,12 @@ def end_of(prefix: bytes) -> bytes:
     return prefix[:-1] + b"0"
 
 
-class Warden(Client):
+class Administrator(Client):
     """Enables auth after a while, then grants one right after the other and revokes it again."""
 
     def __init__(self, cluster: SimCluster, visitor: Visitor, histories: Histories) -> None:
         super().__init__(cluster, visitor, histories)
-        self.person = Person(ROOT, self.rng, has_certificate=self.rng.random() < 0.3)
+        self.user = User(ROOT, self.rng, has_certificate=self.rng.random() < 0.3)
         self._begins = self.rng.choice((0, 0, 1, 3)) * self._phase()
         self._script = self._live()
 
@@ -105,9 +105,9 @@ class Warden(Client):
         yield from self._until_done((Op.AUTH_ENABLE, rpc.AuthEnableRequest()))
         self.histories.users_since = self.world.now
         while True:
-            yield from self._give_and_take(len(self.histories.grants))
+            yield from self._grant_and_revoke(len(self.histories.grants))
 
-    def _give_and_take(self, number: int) -> Script:
+    def _grant_and_revoke(self, number: int) -> Script:
         prefix = VISITED + b"%d/" % number
         before, give, take = self._way(number, prefix)
         for step in before:
@@ -156,10 +156,10 @@ class Guest(Client):
 
     def __init__(self, cluster: SimCluster, visitor: Visitor, histories: Histories) -> None:
         super().__init__(cluster, visitor, histories)
-        self.person = self._who()
+        self.user = self._who()
 
-    def _who(self) -> Person:
-        return Person(GUEST, self.rng, has_certificate=self.rng.random() < 0.3)
+    def _who(self) -> User:
+        return User(GUEST, self.rng, has_certificate=self.rng.random() < 0.3)
 
     def act(self) -> None:
         if self.histories.users_since == NEVER:
@@ -167,7 +167,7 @@ class Guest(Client):
             return
         grants = self.histories.grants
         prefix = (grants[-1] if self.rng.random() < CURRENT else self.rng.choice(grants)).prefix
-        if isinstance(self.person, Stranger):
+        if isinstance(self.user, Anonymous):
             prefix = NOBODYS
         self._visit(prefix)
 
@@ -194,7 +194,7 @@ class Guest(Client):
         def answered(error: EtcdError | None, body: bytes) -> None:
             returned = self.world.now
             fate = Fate.DONE if error is None else Fate.REFUSED if error in UNAUTHORIZED else Fate.UNKNOWN
-            is_right = error == errors.PERMISSION_DENIED or isinstance(self.person, Stranger)
+            is_right = error == errors.PERMISSION_DENIED or isinstance(self.user, Anonymous)
             if error is None or (fate is Fate.REFUSED and is_right):
                 self.histories.visits.append(Visit(judged, way, invoked, returned, error is None))
             at = (invoked, returned, fate)
@@ -215,5 +215,5 @@ class Guest(Client):
 class Outsider(Guest):
     """An unknown caller without a token, or with an invented one."""
 
-    def _who(self) -> Person:
-        return Stranger(self.rng, self.rng.choice(("", "abcdefghabcdefgh.7", "not a token")))
+    def _who(self) -> User:
+        return Anonymous(self.rng, self.rng.choice(("", "abcdefghabcdefgh.7", "not a token")))

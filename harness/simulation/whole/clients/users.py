@@ -39,7 +39,7 @@ class Claim:
         self.epoch = -1
 
 
-class Person:
+class User:
     """A user. Sends no token until a server demands one, and never needs one with a certificate."""
 
     def __init__(self, name: str, rng: random.Random, has_certificate: bool = False) -> None:
@@ -116,7 +116,7 @@ class Person:
         ring.add(ring.reads, Op.CREDENTIALS, self.name.encode(), found)
 
 
-class Stranger(Person):
+class Anonymous(User):
     """A caller who keeps an invalid token and never logs in."""
 
     def __init__(self, rng: random.Random, token: str) -> None:

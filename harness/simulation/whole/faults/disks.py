@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from harness.simulation.whole.faults.attack import Attack
-from harness.simulation.whole.faults.bit_flips import turn_a_bit
+from harness.simulation.whole.faults.bit_flips import flip_a_bit
 from harness.simulation.whole.system.world import MS, SECOND
 
 if TYPE_CHECKING:
@@ -66,16 +66,16 @@ def failing_database(attack: Attack) -> None:
     attack.later(undo)
 
 
-def turned_bit(attack: Attack) -> None:
+def flipped_bit(attack: Attack) -> None:
     """Flip a bit on the disk of one member while it is down. It has to heal itself from the other members. No member is
     replaced meanwhile, because three members need not survive the loss of two.
     """
     cluster, node = attack.cluster, attack.node
     if cluster.is_changing or len(cluster.members()) < 3 or not node.consensus.has_healed:
         return
-    cluster.is_changing = cluster.may_rot = node.has_rotted = True
+    cluster.is_changing = cluster.may_corrupt = node.is_corrupted = True
     node.crash(False, attack.duration)
-    if place := turn_a_bit(node, attack.rng):
+    if place := flip_a_bit(node, attack.rng):
         cluster.count(f"turned bit of the {place}")
 
     def await_healing() -> None:

@@ -9,11 +9,11 @@ from harness.simulation.whole.faults.attack import Attack
 from harness.simulation.whole.faults.disks import (
     failing_database,
     failing_fsync,
+    flipped_bit,
     full_database,
     full_log_disk,
     lying_reads,
     slow_disk,
-    turned_bit,
 )
 from harness.simulation.whole.faults.last_copy import leave_last_copy
 from harness.simulation.whole.faults.links import (
@@ -110,7 +110,7 @@ ATTACKS: Final[dict[str, Callable[[Attack], None]]] = {
     "full database": full_database,
     "failing database": failing_database,
     "lying reads": lying_reads,
-    "turned bit": turned_bit,
+    "turned bit": flipped_bit,
     "lost past": forget,
     "last copy": leave_last_copy,
     "slow links inside": slow_links_inside,

@@ -78,7 +78,7 @@ class LastCopy:
     def _strike(self, past: Past) -> None:
         victim = self._victim
         self._cluster.count(f"last copy, shown by the {self._evidence}")
-        self._cluster.may_rot = victim.has_rotted = True
+        self._cluster.may_corrupt = victim.is_corrupted = True
         victim.switch_off(POLL)
         self._away.switch_off(SECOND)
         self._keeper.switch_off(SECOND + ELECTIONS * victim.knobs.election_ms * MS)

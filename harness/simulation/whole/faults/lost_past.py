@@ -74,7 +74,7 @@ def _strike(attack: Attack, past: Past, place: str) -> None:
         world.after(SECOND // 10, _strike, attack, past, place)
         return
     cluster.count(f"lost past of the {place}")
-    cluster.may_rot = node.has_rotted = True
+    cluster.may_corrupt = node.is_corrupted = True
     node.switch_off(attack.rng.randint(SECOND // 10, 5 * SECOND))
     past.put_back(node, place)
     await_recovery(attack, place)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from harness.simulation.whole.node import OLD
 from quorate.api.calls.gate import Gate
 from quorate.wire import levels
 
@@ -14,7 +15,6 @@ if TYPE_CHECKING:
     from harness.simulation.whole.cluster import SimCluster
     from harness.simulation.whole.faults.attack import Attack
 
-OLD: Final = 0  # the level of version 0.1.0
 USED: Final = "new feature is used"  # counted beside the faults
 FORWARD: Final = 0.75  # share of steps that upgrade a member
 

@@ -102,7 +102,7 @@ class Ledger:
         log.base, log.last = wal.first_index() - 1, wal.last_index
         log.terms = {index: wal.term(index) for index in range(log.base, log.last + 1)}
         before = self.logs.get(node.number)
-        if before is not None and not node.has_rotted:
+        if before is not None and not node.is_corrupted:
             demand(log.hard_state.term >= before.hard_state.term, f"{node.name} forgot its term in a restart")
             if log.hard_state.term == before.hard_state.term:
                 demand(before.hard_state.vote in (0, log.hard_state.vote), f"{node.name} forgot its vote in a restart")
@@ -202,7 +202,7 @@ class Ledger:
 
     def _holds(self, node: SimNode, voter: int, index: int, term: int) -> bool:
         """Whether the voter has the entry. Of a replaced member, the former log is unknown and not checked."""
-        return self.logs[node.number].has(index, term) or (node.has_rotted and node.member_id != voter)
+        return self.logs[node.number].has(index, term) or (node.is_corrupted and node.member_id != voter)
 
     def _check_complete(self, node: SimNode, core: RaftCore) -> None:
         """A new leader has every committed entry (paper 5.4)."""

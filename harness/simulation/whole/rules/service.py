@@ -176,5 +176,5 @@ def is_well(node: SimNode) -> bool:
         and not (disk.is_full or disk.failing or disk.lying or storage.is_full or storage.failing)
         and disk.sync_delay[1] <= 20 * MS
         and node.clock.rate == 1.0
-        and (not node.has_rotted or node.consensus.has_healed)
+        and (not node.is_corrupted or node.consensus.has_healed)
     )

@@ -7,13 +7,12 @@ from contextlib import contextmanager
 from types import SimpleNamespace
 from typing import Any
 
-from harness.simulation.whole.faults.bit_flips import Waits
 from harness.simulation.whole.system import disk as disks
 from harness.simulation.whole.system.bus import Bus, Context, buses
 from harness.simulation.whole.system.lanes import Epoll, Link
 from harness.simulation.whole.system.loop import Loop, loops
 from harness.simulation.whole.system.threads import Executor, Poll, Threading, WakeUps
-from harness.simulation.whole.system.world import SECOND, current
+from harness.simulation.whole.system.world import SECOND, Waits, current
 from quorate.consensus.log import wal
 from quorate.consensus.loop import retention as retention_module
 from quorate.consensus.loop import snapshots

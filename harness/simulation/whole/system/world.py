@@ -23,6 +23,10 @@ class Died(BaseException):
     """A process ends in the middle of its work. Not an Exception, so that no handler catches it."""
 
 
+class Waits(Exception):
+    """A process waits for others. It continues when it is started again."""
+
+
 class Violation(AssertionError):
     """An invariant was violated."""
 

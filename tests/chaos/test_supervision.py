@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from harness.chaos.cluster import Battlefield
+from harness.chaos.cluster import ChaosCluster
 from harness.chaos.faults.processes import kill_supervisor
 from harness.chaos.links import Network
 from harness.chaos.starts import PASSING, Starts
@@ -41,19 +41,19 @@ class Member:
 
 @pytest.fixture
 def field(tmp_path):
-    return Battlefield(0, tmp_path, [Member()], Network(0), {}, {}, None)
+    return ChaosCluster(0, tmp_path, [Member()], Network(0), {}, {}, None)
 
 
-def test_an_unexplained_end_is_a_finding_and_no_fault_can_disturb_the_restart(field):
-    (node,) = field.nodes
+def test_an_unexplained_end_is_a_finding_and_no_fault_can_disturb_the_restart(cluster):
+    (node,) = cluster.nodes
     node.kill()
-    asyncio.run(field.look_after(node))
-    assert field.findings == ["m0 ended with status -9: last words"]
+    asyncio.run(cluster.supervise(node))
+    assert cluster.findings == ["m0 ended with status -9: last words"]
     assert node.locked_at_start == [True]
 
 
 @pytest.mark.parametrize("is_over", [False, True])
-def test_a_node_that_a_fault_kills_during_a_look_is_left_to_the_fault(field, monkeypatch, is_over):
+def test_a_node_that_a_fault_kills_during_a_look_is_left_to_the_fault(cluster, monkeypatch, is_over):
     async def power_failure_meanwhile(situation):
         await node.busy.acquire()
         node.kill()
@@ -62,19 +62,19 @@ def test_a_node_that_a_fault_kills_during_a_look_is_left_to_the_fault(field, mon
             node.busy.release()
         return False
 
-    (node,) = field.nodes
+    (node,) = cluster.nodes
     node.starts.reason = "an earlier refusal"
     monkeypatch.setitem(PASSING, node.starts.reason, power_failure_meanwhile)
-    asyncio.run(field.look_after(node))
-    assert (field.findings, len(node.locked_at_start)) == ([], int(is_over))
+    asyncio.run(cluster.supervise(node))
+    assert (cluster.findings, len(node.locked_at_start)) == ([], int(is_over))
 
 
-def test_a_killed_supervisor_is_no_finding_when_the_look_comes_late(field, monkeypatch):
-    async def victim(field, dice):
+def test_a_killed_supervisor_is_no_finding_when_the_look_comes_late(cluster, monkeypatch):
+    async def victim(cluster, dice):
         return node
 
-    (node,) = field.nodes
+    (node,) = cluster.nodes
     monkeypatch.setattr("harness.chaos.faults.processes.victim", victim)
-    asyncio.run(kill_supervisor(field, random.Random(0), 0.0))
-    asyncio.run(field.look_after(node))
-    assert (field.findings, len(node.locked_at_start)) == ([], 1)
+    asyncio.run(kill_supervisor(cluster, random.Random(0), 0.0))
+    asyncio.run(cluster.supervise(node))
+    assert (cluster.findings, len(node.locked_at_start)) == ([], 1)
