@@ -19,7 +19,7 @@ SUITE = $(BIN)/python -m harness.suite $(REPEATING) --dist loadscope --no-loadsc
 NOT_NIGHTLY := not thorough and not clients and not containers
 BENCH ?=
 # For chaos: the seed of the first run (random if empty), seconds of faults per run, number of runs, 1, 3 or 5 nodes,
-# and further options, such as MORE="--upgrade-from 506c74f".
+# and further options, such as MORE="--upgrade-from 0.1.0".
 SEED ?=
 SECONDS ?= 45
 RUNS ?= 3

@@ -15,6 +15,7 @@ from bench.cases.basic import BIG_QUOTA, LIST_PREFIX, MIB, list_key, preload
 from bench.cases.maintenance import CALL_S_MAX, PUT_RATE, download, wait_until_idle
 from bench.generator import engine, http2, messages, unary
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 VALUE: Final = bytes(range(16))
 REWRITTEN_SHARE: Final = 10  # one key of so many gets a second version, which the compaction deletes
@@ -45,7 +46,7 @@ def beside_puts(node: servers.Node, work: Callable[[], object]) -> tuple[float, 
     """The seconds that the work takes, and the p99 in milliseconds of puts at a fixed rate meanwhile."""
     body = http2.grpc_message(messages.put(b"beside", VALUE))
     channels = [
-        engine.connect(servers.HOST, node.client_port, http2.Connection(messages.KV_PUT, node.endpoint))
+        engine.connect(HOST, node.client_port, http2.Connection(messages.KV_PUT, node.endpoint))
         for _ in range(CONNECTIONS)
     ]
     over = threading.Event()
@@ -73,7 +74,7 @@ def measure(keys: int, parent: Path) -> dict[str, float]:
         (node,) = cluster.nodes
 
         def call(path: str, message: bytes) -> bytes:
-            return engine.call(servers.HOST, node.client_port, path, message, CALL_S_MAX)
+            return engine.call(HOST, node.client_port, path, message, CALL_S_MAX)
 
         def start() -> None:
             node.start()

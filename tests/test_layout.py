@@ -1,10 +1,40 @@
 """Rules for the layout of the source."""
 
+import ast
+import graphlib
 import re
 import tomllib
+from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+FOLDER_FILES_MAX = 16
+SOURCE = {
+    ".".join(path.relative_to(ROOT).with_suffix("").parts).replace("services", "quorate", 1): path
+    for top in ("services", "harness", "bench")
+    for path in (ROOT / top).rglob("*.py")
+    if path.stem != "__init__"
+}
+
+
+def imported_by(path: Path) -> set[str]:
+    """Modules of the source, wherever the file imports them: also in functions, and for types only."""
+    statements = [node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.ImportFrom)]
+    names = {
+        name for node in statements for alias in node.names for name in (node.module, f"{node.module}.{alias.name}")
+    }
+    return names & SOURCE.keys()
+
+
+def test_no_modules_import_each_other() -> None:
+    graph = {module: imported_by(path) for module, path in SOURCE.items()}
+    assert "quorate.wire.errors" in graph["quorate.api.calls.ring"]
+    graphlib.TopologicalSorter(graph).prepare()  # raises CycleError with the modules of a circle
+
+
+def test_a_folder_has_few_enough_modules_to_see_at_once() -> None:
+    sizes = Counter(module.rpartition(".")[0] for module in SOURCE)
+    assert {} == {folder: size for folder, size in sizes.items() if size > FOLDER_FILES_MAX}
 
 
 def test_every_package_on_disk_is_packaged() -> None:

@@ -8,6 +8,7 @@ from bench.cases.basic import Case, Context, Figures, Goal
 from bench.generator import engine, messages
 from bench.generator.unary import user_name
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 ROOT: Final = b"root"
 PASSWORD: Final = b"a password of usual length"
@@ -23,7 +24,7 @@ RANGES_PER_ROLE: Final = 100
 
 
 def _ask(node: servers.Node, path: str, requests: Iterable[bytes], token: str = "") -> None:
-    for _ in engine.pipeline(servers.HOST, node.client_port, path, iter(requests), IN_FLIGHT, 600.0, token):
+    for _ in engine.pipeline(HOST, node.client_port, path, iter(requests), IN_FLIGHT, 600.0, token):
         pass
 
 
@@ -35,7 +36,7 @@ def _add_root(node: servers.Node) -> None:
 
 def _token(node: servers.Node, user: bytes) -> str:
     request = messages.authenticate(user, PASSWORD)
-    return messages.token(engine.call(servers.HOST, node.client_port, messages.AUTHENTICATE, request))
+    return messages.token(engine.call(HOST, node.client_port, messages.AUTHENTICATE, request))
 
 
 def _load(context: Context, node: servers.Node, workload: str, *arguments: str) -> dict[str, float]:

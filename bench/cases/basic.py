@@ -14,6 +14,7 @@ from typing import Final
 
 from bench.generator import engine, messages
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 Figures = Mapping[str, float]
 
@@ -101,7 +102,7 @@ def preload(node: servers.Node, keys: int, value: bytes = bytes(range(256))) -> 
         messages.txn_puts([(list_key(n), value) for n in range(first, min(first + PUTS_PER_TXN, keys))])
         for first in range(0, keys, PUTS_PER_TXN)
     )
-    for _ in engine.pipeline(servers.HOST, node.client_port, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
+    for _ in engine.pipeline(HOST, node.client_port, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
         pass
 
 

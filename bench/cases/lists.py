@@ -8,6 +8,7 @@ from typing import Final
 from bench.cases.basic import BIG_QUOTA, Case, Context, Figures, Goal
 from bench.generator import engine, messages
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 KEYS: Final = 20_000
 KEYS_QUICK: Final = 200
@@ -41,7 +42,7 @@ def _fill(node: servers.Node, keys: int) -> None:
         messages.txn_puts([(b"%b%023d" % (PREFIX, n), value) for n in range(first, min(first + PUTS_PER_TXN, keys))])
         for first in range(0, keys, PUTS_PER_TXN)
     )
-    for _ in engine.pipeline(servers.HOST, node.client_port, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
+    for _ in engine.pipeline(HOST, node.client_port, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
         pass
 
 
@@ -49,7 +50,7 @@ def _median_ms(node: servers.Node, question: bytes) -> float:
     times = []
     for _ in range(REPEATS):
         began = time.perf_counter()
-        engine.download(servers.HOST, node.client_port, messages.KV_RANGE, question)
+        engine.download(HOST, node.client_port, messages.KV_RANGE, question)
         times.append(time.perf_counter() - began)
     return statistics.median(times) * 1e3
 

@@ -17,8 +17,9 @@ import grpc
 
 from bench.cases.basic import Case, Context, Figures, Goal
 from bench.generator import engine, messages
-from harness.deadlines import wait_until
+from harness.deadlines import POLL_S, wait_until
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 VALUE_BYTES: Final = 8 * 1024
 PAIRS_PER_MEGABYTE: Final = 2**20 // VALUE_BYTES
@@ -49,7 +50,7 @@ def _fill(node: servers.Node, megabytes: int) -> int:
         messages.txn_puts([(_key(n), value) for n in range(first, min(first + PAIRS_PER_TXN, pairs))])
         for first in range(0, pairs, PAIRS_PER_TXN)
     )
-    for answer in engine.pipeline(servers.HOST, node.client_port, messages.KV_TXN, requests, IN_FLIGHT):
+    for answer in engine.pipeline(HOST, node.client_port, messages.KV_TXN, requests, IN_FLIGHT):
         revision = messages.header_revision(answer)
     return revision
 
@@ -153,10 +154,10 @@ def defragment(context: Context) -> Figures:
 
         def once() -> None:
             if took:
-                time.sleep(servers.POLL_S)
+                time.sleep(POLL_S)
                 return
             began = time.perf_counter()
-            engine.call(servers.HOST, node.client_port, messages.DEFRAGMENT, b"", CALL_S_MAX)
+            engine.call(HOST, node.client_port, messages.DEFRAGMENT, b"", CALL_S_MAX)
             took.append(time.perf_counter() - began)
 
         busy = beside(context, node, once, seconds)

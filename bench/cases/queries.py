@@ -10,6 +10,7 @@ from bench.cases.basic import BIG_QUOTA, Case, Context, Figures, Goal
 from bench.cases.maintenance import IN_FLIGHT, beside, puts, wait_until_idle
 from bench.generator import engine, messages
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 # By folder: number of keys, bytes of a key, and the value. JSON needs six bytes for a control character.
 FOLDERS: Final = {b"many": (100_000, 30, b"v" * 100), b"long": (3000, 4000, b"v"), b"large": (400, 30, b"\1" * 50_000)}
@@ -55,7 +56,7 @@ def _fill(node: servers.Node, share: int) -> None:
         pairs = [((b"%b/%06d" % (folder, n)).ljust(key_bytes, b"K"), value) for n in range(count // share)]
         step = min(100, TXN_BYTES // (key_bytes + len(value)))
         txns = (messages.txn_puts(pairs[first : first + step]) for first in range(0, len(pairs), step))
-        for _ in engine.pipeline(servers.HOST, node.client_port, messages.KV_TXN, txns, IN_FLIGHT):
+        for _ in engine.pipeline(HOST, node.client_port, messages.KV_TXN, txns, IN_FLIGHT):
             pass
 
 

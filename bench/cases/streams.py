@@ -8,6 +8,7 @@ from typing import Final
 from bench.cases.basic import MIB, Case, Context, Figures, Goal
 from bench.generator import messages
 from harness.nodes import servers
+from quorate.testing import NotReadyError
 
 WATCHERS: Final = 100_000
 WATCHERS_QUICK: Final = 2_000
@@ -76,7 +77,7 @@ def keepalive(context: Context) -> Figures:
 def _ready(holder: subprocess.Popen[bytes]) -> None:
     assert holder.stdout is not None
     if holder.stdout.readline().strip() != b"ready":
-        raise servers.NotReadyError("the watchers were not created")
+        raise NotReadyError("the watchers were not created")
 
 
 def many_watchers(context: Context) -> Figures:

@@ -9,6 +9,7 @@ from bench.cases.basic import Case, Context, Figures, Goal
 from harness.nodes import servers
 from harness.tls import certificates
 from harness.tls.certificates import Files
+from quorate.testing.ports import HOST
 
 
 @contextmanager
@@ -16,7 +17,7 @@ def _encrypted(context: Context) -> Iterator[tuple[servers.Cluster, Files]]:
     """One node that requires client certificates, and the files of one client."""
     with servers.cluster(context.product, 1, context.parent) as cluster:
         node = cluster.nodes[0]
-        flags, files = certificates.make(cluster.directory / "certificates", (servers.HOST,))
+        flags, files = certificates.make(cluster.directory / "certificates", (HOST,))
         plain, encrypted = f"http://{node.endpoint}", f"https://{node.endpoint}"
         node.flags = (*(encrypted if word == plain else word for word in node.flags), *flags)
         node.context = files.context()

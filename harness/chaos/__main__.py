@@ -40,7 +40,9 @@ def main() -> int:
     parser.add_argument("--hours", type=float, default=0.0, help="go on for so long, however many runs that takes")
     parser.add_argument("--nodes", type=int, default=0, help="1, 3 or 5; 0: drawn, mostly 3")
     parser.add_argument("--only", action="append", default=[], help="part of the names of faults; repeatable")
-    parser.add_argument("--upgrade-from", metavar="COMMIT", help="start with members of this commit and upgrade them")
+    parser.add_argument(
+        "--upgrade-from", metavar="VERSION", help="start with members of this release or commit and upgrade them"
+    )
     parser.add_argument("--repeat-late", action="store_true", help="repeat a seed once if it only missed deadlines")
     parser.add_argument("--sum", type=Path, nargs="?", const=FIGURES, help="add up a file of figures instead")
     arguments = parser.parse_args()

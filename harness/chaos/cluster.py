@@ -27,9 +27,10 @@ from harness.chaos.starts import PASSING, Situation, Starts
 from harness.chaos.users import User
 from harness.chaos.verdicts import Late
 from harness.nodes import processes, servers
-from harness.nodes.servers import HOST, Node
+from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2
 from quorate.testing.members import marked
+from quorate.testing.ports import HOST
 
 # Small segments make many files that can be lost. Each has to hold more than `wal.STATE_RESERVE_BYTES`.
 SEGMENT_BYTES: Final = (96 << 10, 256 << 10, 2 << 20)

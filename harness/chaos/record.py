@@ -96,7 +96,7 @@ class Record:
         tenants = (*clients.lease_holders, *clients.lockers)
         watchings = [w for watcher in (*clients.collectors, *clients.watchers) for w in watcher.done]
         history = History(
-            [op for client in (*clients.registers, *clients.impatient) for op in client.operations],
+            [op for client in clients.writers for op in client.operations],
             [op for tenant in tenants for op in tenant.operations]
             + [op for guest in clients.guests for op in guest.operations],
             [txn for client in clients.registers for txn in client.txns],
@@ -110,7 +110,7 @@ class Record:
             clients.administrator.grants if clients.administrator is not None else [],
             [visit for guest in clients.guests for visit in guest.visits],
             [write for client in clients.impatient for write in client.abandoned],
-            [write for client in (*clients.registers, *clients.impatient) for write in client.acknowledged],
+            [write for client in clients.writers for write in client.acknowledged],
         )
         return cls(
             cluster.seed, len(cluster.nodes), seconds, lasted, history, faults, clients.crowd.failures, cluster.knobs,

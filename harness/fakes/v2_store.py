@@ -32,8 +32,8 @@ class FakeV2Store:
             return event._replace(raft_index=9, raft_term=2)
         self._asked += 1
         self.store.waits.add(self._asked, wait)
-        answer = self._waiting[self._asked] = asyncio.get_running_loop().create_future()
-        return await answer
+        self._waiting[self._asked] = asyncio.get_running_loop().create_future()
+        return await self._waiting[self._asked]
 
     def expire(self) -> None:
         """Remove what has expired."""

@@ -1,4 +1,4 @@
-"""Earlier commits of this repository, so that their members can run beside those of this tree."""
+"""Earlier releases of this repository, so that their members can run beside those of this tree."""
 
 from __future__ import annotations
 
@@ -14,18 +14,19 @@ from typing import Final
 from harness.nodes import servers
 from harness.nodes.servers import ROOT, NotInstalledError, Product
 
-FIRST: Final = "506c74f"  # 0.1.0
-SECOND: Final = "0927024"  # 0.2.0
-ALL: Final = (FIRST, SECOND)
+COMMITS: Final = {"0.1.0": "506c74f", "0.2.0": "0927024"}  # by version
+ALL: Final = tuple(COMMITS)
+FIRST, SECOND = ALL[:2]
 PLACE: Final = ROOT / "build" / "releases"
 
 
-def release(commit: str) -> Product:
-    """Quorate as a commit contains it. Its files stay in `build/releases`. NotInstalledError if this clone lacks it."""
+def release(version: str) -> Product:
+    """A release, or any commit. Its files stay in `build/releases`. NotInstalledError if this clone lacks it."""
+    commit = COMMITS.get(version, version)
     directory = PLACE / commit
     if not directory.exists():
         _unpack(commit, directory)
-    return replace(servers.quorate(directory), version=commit)
+    return replace(servers.quorate(directory), version=version)
 
 
 def states(product: Product, database: Path, cluster_version: str, payloads: list[bytes]) -> list[str]:

@@ -51,7 +51,8 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
-    report.is_late = call.excinfo is not None and is_missed_deadline(call.excinfo.value)  # travels from the worker
+    is_late = call.excinfo is not None and is_missed_deadline(call.excinfo.value)
+    vars(report)["is_late"] = is_late  # travels from the worker
     return report
 
 

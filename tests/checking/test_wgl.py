@@ -7,7 +7,7 @@ import pytest
 from harness.checking.checker import check
 from harness.checking.history import Fate, Kind, Operation
 from harness.checking.wgl import is_linearizable
-from tests.checking.test_checker import lawful
+from tests.checking.histories import lawful
 
 
 def without_stale_reads(operations: list[Operation]) -> list[Operation]:

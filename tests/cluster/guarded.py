@@ -19,6 +19,7 @@ from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.api.http.gateway.routes import PATHS
 from quorate.proto import auth_pb2, rpc_pb2
+from quorate.testing.ports import HOST
 
 Way = Literal["grpc", "gateway"]
 PASSWORD: Final = "secret"
@@ -147,7 +148,7 @@ class Guarded:
         path = next(path for path, method in PATHS.items() if method == full)
         body = json.dumps(MessageToDict(request, preserving_proto_field_name=True))
         headers = {"Authorization": self.tokens[user]} if user in self.tokens else {}
-        connection = http.client.HTTPConnection(servers.HOST, node.client_port, timeout=TIMEOUT_S)
+        connection = http.client.HTTPConnection(HOST, node.client_port, timeout=TIMEOUT_S)
         try:
             connection.request("POST", path, body, headers)
             yield connection.getresponse()

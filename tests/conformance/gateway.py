@@ -14,6 +14,7 @@ from typing import Final
 
 from bench.generator import messages
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 from tests.conformance import normalise
 from tests.conformance.sessions import HERE
 
@@ -54,7 +55,7 @@ class Gateway:
         headers = {"Content-Type": "application/json"}
         if request["token"]:
             headers["Authorization"] = self.kept[request["token"]]
-        connection = http.client.HTTPConnection(servers.HOST, self.node.client_port, timeout=TIMEOUT_S)
+        connection = http.client.HTTPConnection(HOST, self.node.client_port, timeout=TIMEOUT_S)
         try:
             connection.request(request["method"], request["path"], request["body"] or None, headers)
             response = connection.getresponse()
@@ -90,7 +91,7 @@ def play(name: str, product: servers.Product) -> str:
         header = next(v for f, v in messages.fields(answer) if f == 1 and isinstance(v, bytes))
         names = normalise.Names(
             {messages.first_number(header, 1): "<cluster>", messages.first_number(header, 2): "<member1>"},
-            {node.endpoint: "<client1>", f"{servers.HOST}:{node.peer_port}": "<peer1>"},
+            {node.endpoint: "<client1>", f"{HOST}:{node.peer_port}": "<peer1>"},
         )
         gateway = Gateway(node, names)
         return "".join(gateway.step(line) for line in lines if line)

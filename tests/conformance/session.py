@@ -24,6 +24,7 @@ In arguments, $EP stands for all endpoints, $EP1 for the first member's, $LEADER
 member id, $DIR for a directory of the session, and $$ for a dollar.
 """
 
+import difflib
 import os
 import re
 import shlex
@@ -42,6 +43,7 @@ from harness import deadlines
 from harness.deadlines import wait_until
 from harness.nodes import servers
 from quorate.proto import rpc_pb2
+from quorate.testing.ports import HOST
 from tests.conformance import normalise
 
 COMMAND_S: Final = 30.0
@@ -301,9 +303,16 @@ def _session(kind: type[Session], etcdctl: tuple[str, ...], cluster: servers.Clu
         member_id = status[node.name]["member_id"]
         known[member_id] = f"<member{number}>"
         texts[node.endpoint] = f"<client{number}>"
-        texts[f"{servers.HOST}:{node.peer_port}"] = f"<peer{number}>"
+        texts[f"{HOST}:{node.peer_port}"] = f"<peer{number}>"
         variables |= {f"EP{number}": node.endpoint, f"ID{number}": f"{member_id:x}"}
         if len(ordered) > 1:
             texts[node.name] = f"<name{number}>"
     variables["FOLLOWER"] = ordered[-1].endpoint
     return kind(etcdctl, cluster, directory, variables, normalise.Names(known, texts))
+
+
+def differences(expected: str, actual: str) -> str:
+    """A unified diff, empty when both are equal."""
+    return "\n".join(
+        difflib.unified_diff(expected.splitlines(), actual.splitlines(), "real etcd", "this server", "", "", 2, "")
+    )

@@ -6,12 +6,13 @@ import etcd3gw
 import pytest
 
 from harness.callers.rpc import Caller, calling
-from harness.nodes import servers
 from harness.nodes.secure import Secured, secured_cluster
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
+from quorate.testing.ports import HOST
 from quorate.wire import errors
-from tests.conformance import npm, pypi, test_npm, test_pypi
+from tests.conformance import npm, pypi
+from tests.conformance.clients import test_npm, test_pypi
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +48,7 @@ def test_python_etcd3(secured: Secured, files: dict[str, str], scenario: str) ->
 
 def test_etcd3gw(secured: Secured, files: dict[str, str]) -> None:
     client = etcd3gw.client(
-        host=servers.HOST,
+        host=HOST,
         port=secured.cluster.nodes[0].client_port,
         protocol="https",
         ca_cert=files["TLS_CA"],
@@ -100,7 +101,7 @@ def prepare_users(root: Caller) -> None:
 
 def test_a_client_without_a_certificate_is_rejected(secured: Secured, files: dict[str, str]) -> None:
     client = etcd3gw.client(
-        host=servers.HOST,
+        host=HOST,
         port=secured.cluster.nodes[0].client_port,
         protocol="https",
         ca_cert=files["TLS_CA"],

@@ -11,10 +11,11 @@ from typing import Any
 import pytest
 
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 
 def ask(node: servers.Node, method: str, path: str, body: str = "") -> tuple[int, http.client.HTTPMessage, str]:
-    connection = http.client.HTTPConnection(servers.HOST, node.client_port, timeout=20)
+    connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
     try:
         connection.request(method, path, body or None, {"Content-Type": "application/json"})
         response = connection.getresponse()

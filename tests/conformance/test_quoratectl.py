@@ -17,8 +17,8 @@ from quorate.ctl.commands import version_text
 from quorate.ctl.keys import kv
 from tests.conformance import session
 from tests.conformance.conftest import etcd_or_skip
+from tests.conformance.session import differences
 from tests.conformance.sessions import ALL, GOLDEN
-from tests.conformance.test_transcripts import differences
 
 Rule = tuple[str, str]  # (text in the transcript of etcdctl, text that quoratectl prints instead)
 

@@ -4,7 +4,6 @@ The golden transcripts were recorded with etcd 3.7 (tests/conformance/record.py)
 if etcd is installed, against etcd itself, so that a wrong transcript is detected.
 """
 
-import difflib
 import itertools
 from collections.abc import Iterator
 
@@ -15,6 +14,7 @@ from harness.programs import etcd, reference
 from harness.programs.etcd import generation
 from tests.conformance import gateway, session
 from tests.conformance.conftest import etcd_or_skip
+from tests.conformance.session import differences
 from tests.conformance.sessions import ALL, GATEWAY, GOLDEN, SUPPORTED, SUPPORTED_GATEWAY
 
 
@@ -24,13 +24,6 @@ def plays() -> Iterator[object]:
         if client >= session.read(name).since:
             is_usual = client == reference.GENERATION or (server, client) == ("quorate", "3.5")
             yield pytest.param(server, client, name, marks=() if is_usual else pytest.mark.clients)
-
-
-def differences(expected: str, actual: str) -> str:
-    """A unified diff, empty when both are equal."""
-    return "\n".join(
-        difflib.unified_diff(expected.splitlines(), actual.splitlines(), "real etcd", "this server", "", "", 2, "")
-    )
 
 
 @pytest.mark.parametrize(("server", "client", "name"), list(plays()))

@@ -13,7 +13,7 @@ from harness.deadlines import wait_until
 from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Cluster
 from quorate.testing.ports import free_port
-from tests.cluster.clients.test_reverse_proxies import NGINX
+from tests.cluster.nginx import NGINX
 from tests.console.conftest import TOKENS, Visitor, call, put
 
 PREFIXED = """  server {{

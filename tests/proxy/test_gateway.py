@@ -7,7 +7,6 @@ import pytest
 
 from harness.deadlines import wait_until
 from harness.fakes.dns import name_server
-from harness.nodes import servers
 from harness.nodes.cluster import quorate_cluster
 from harness.nodes.proxies import command, proxy
 from harness.tls.authority import Authority
@@ -15,6 +14,7 @@ from quorate.client import Client
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proxy import endpoints
 from quorate.proxy.endpoints import BadEndpoint
+from quorate.testing.ports import HOST
 
 
 def put_through(endpoint: str, key: str) -> bool:
@@ -132,4 +132,4 @@ def test_the_address_in_use_is_named(tmp_path: Path) -> None:
         ended = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode == 1
     assert "address already in use" in ended.stderr
-    assert servers.HOST in ended.stderr
+    assert HOST in ended.stderr

@@ -9,15 +9,13 @@ import pytest
 
 from harness.simulation.whole.cluster import SimCluster, simulated
 from harness.simulation.whole.faults.versions import USED
-from harness.simulation.whole.node import OLD, SimNode
+from harness.simulation.whole.node import OLD
 from harness.simulation.whole.plan import draw, with_versions
 from harness.simulation.whole.run import run
 from harness.simulation.whole.system.world import SECOND
 from quorate.api.calls.gate import Gate
-from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors, levels
-from quorate.wire.errors import EtcdError
-from quorate.wire.messages import Op
+from tests.simulation.versions import install, level_of, settle, use
 
 UPGRADE = 2  # a seed whose members all have the new version before the first use
 TOO_OLD = "quorate: member {} is too old for this call: upgrade to 0.2.0 or newer"
@@ -35,42 +33,6 @@ def cluster() -> Iterator[SimCluster]:
         settle(whole)
         yield whole
     logging.disable(logging.NOTSET)
-
-
-def settle(cluster: SimCluster) -> None:
-    assert cluster.world.run(cluster.world.now + 60 * SECOND, cluster.has_converged)
-
-
-def install(cluster: SimCluster, node: SimNode, level: int) -> None:
-    """Stop a member and start it with another version."""
-    node.switch_off(SECOND)
-    node.level = level
-    cluster.world.run(cluster.world.now + 2 * SECOND)
-
-
-def use(cluster: SimCluster, node: SimNode) -> EtcdError | None:
-    """Put a key as a call does that needs a new feature. Its error, if any."""
-    answers: list[EtcdError | None] = []
-
-    def ask() -> None:
-        ring = node.api.ring
-        assert ring is not None
-        body = rpc.PutRequest(key=b"k", value=b"v").SerializeToString()
-
-        def done(error: EtcdError | None, _body: bytes) -> None:
-            answers.append(error)
-
-        Gate(ring).require(levels.V2_STORE, done, None, lambda: ring.add(ring.writes, Op.PUT, body, done))
-
-    node.api.process.at(cluster.world.now, ask)
-    assert cluster.world.run(cluster.world.now + 20 * SECOND, lambda: bool(answers))
-    return answers[0]
-
-
-def level_of(node: SimNode) -> int:
-    """The level that the log of a member has."""
-    assert node.consensus.driver is not None
-    return node.consensus.driver.membership.level.number
 
 
 def test_the_level_rises_when_the_last_member_is_upgraded_and_used(cluster: SimCluster) -> None:

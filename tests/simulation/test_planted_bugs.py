@@ -28,7 +28,7 @@ from quorate.consensus.raft.messages import (
     VoteResp,
 )
 from quorate.consensus.raft.state import State
-from tests.simulation.test_raft_cluster import run_seed
+from tests.simulation.raft_runs import run_seed
 
 SEEDS_MAX = 500
 

@@ -8,10 +8,11 @@ from collections.abc import Iterator
 import pytest
 
 from harness.simulation.whole.cluster import SimCluster, simulated
+from harness.simulation.whole.node import OLD
 from harness.simulation.whole.plan import draw
 from harness.simulation.whole.system.world import SECOND
 from quorate.wire import levels
-from tests.simulation.test_mixed_versions import OLD, install, level_of, settle, use
+from tests.simulation.versions import install, level_of, settle, use
 
 
 @pytest.fixture

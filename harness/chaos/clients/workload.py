@@ -38,10 +38,14 @@ class Clients:
     administrator: Administrator | None = None  # None for a run without users
     callers: list[AsyncCaller] = field(default_factory=list)
 
+    @property
+    def writers(self) -> list[Registers | Impatient]:
+        return [*self.registers, *self.impatient]
+
     def work(self) -> Iterator[Coroutine[Any, Any, None]]:
         """The tasks of all clients that stop when the crowd stops."""
-        for register in (*self.registers, *self.impatient):
-            yield register.run()
+        for writer in self.writers:
+            yield writer.run()
         for tenant in (*self.lease_holders, *self.lockers):
             yield tenant.run()
         for guest in self.guests:

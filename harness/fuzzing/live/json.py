@@ -14,8 +14,8 @@ from harness.fuzzing.live.node import ANSWER_S_MAX, live, rest_of
 from harness.fuzzing.live.node import world as world
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers.json import filled
-from harness.nodes import servers
 from quorate.api.http.gateway.routes import ROUTES
+from quorate.testing.ports import HOST
 from quorate.wire import errors
 
 PATHS: Final = list(ROUTES)
@@ -53,7 +53,7 @@ def run(data: bytes) -> None:
 
 
 def _ask(path: str, body: bytes) -> None:
-    connection = http.client.HTTPConnection(servers.HOST, live().node.client_port, timeout=ANSWER_S_MAX)
+    connection = http.client.HTTPConnection(HOST, live().node.client_port, timeout=ANSWER_S_MAX)
     with contextlib.closing(connection):
         connection.request("POST", path, body)
         answer = connection.getresponse()

@@ -12,10 +12,10 @@ from typing import Final
 
 from harness.callers.rpc import Caller
 from harness.deadlines import wait_until
-from harness.nodes import servers
 from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
+from quorate.testing.ports import HOST
 
 ANSWER_S_MAX: Final = 20.0  # generous, for a busy machine
 GROWTH_BYTES_MAX: Final = 150 << 20  # of any process of the node
@@ -39,11 +39,11 @@ class LiveNode:
 
     def client(self) -> socket.socket:
         """A connection to the client port."""
-        return socket.create_connection((servers.HOST, self.node.client_port), ANSWER_S_MAX)
+        return socket.create_connection((HOST, self.node.client_port), ANSWER_S_MAX)
 
     def peer(self) -> socket.socket:
         """A connection to the peer port."""
-        return socket.create_connection((servers.HOST, self.node.peer_port), ANSWER_S_MAX)
+        return socket.create_connection((HOST, self.node.peer_port), ANSWER_S_MAX)
 
     def count(self) -> None:
         """Called after each input. Checks the log, and from time to time whether other clients are served."""

@@ -88,6 +88,7 @@ class Surroundings(Protocol):
     may_fail: bool
     may_corrupt: bool
     is_resting: bool
+    world_calm: bool
 
     @property
     def ledger(self) -> Observer: ...

@@ -20,12 +20,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from harness.callers.rpc import refusal
 from harness.deadlines import wait_until
-from harness.nodes import processes, servers
+from harness.nodes import processes
 from harness.nodes.cluster import SERVICES, restart_service
 from harness.nodes.servers import Node
 from harness.suite.skips import PRIVILEGES
 from quorate.proto import rpc_pb2
 from quorate.testing.members import marked
+from quorate.testing.ports import HOST
 from tests.cluster.guarded import NOBODY, Guarded, Refused, Way, guarded_cluster
 
 PASSWORDS: Final = ("correct-horse-battery-staple", "a-second-horse-that-came-later", "nobody-has-this-password")
@@ -112,7 +113,7 @@ class Busy:
             self.answers.append(refusal(caught.value)[1])
 
     def http(self, verb: str, path: str, body: str | None, headers: dict[str, str]) -> tuple[int, str]:
-        connection = http.client.HTTPConnection(servers.HOST, self.node.client_port, timeout=20)
+        connection = http.client.HTTPConnection(HOST, self.node.client_port, timeout=20)
         try:
             connection.request(verb, path, body, headers)
             answer = connection.getresponse()

@@ -22,6 +22,7 @@ from harness.nodes import servers
 from harness.nodes.cluster import quorate_cluster, restart_service
 from harness.nodes.servers import Node
 from quorate.proto import auth_pb2, rpc_pb2
+from quorate.testing.ports import HOST
 from quorate.wire import errors
 from tests.cluster.guarded import NOBODY, PASSWORD, Guarded, Refused, Way, guarded_cluster
 
@@ -179,7 +180,7 @@ def test_a_password_hash_from_the_client_is_ignored(guarded: Guarded) -> None:
 
 def test_etcd3gw_logs_in_and_is_served(guarded: Guarded) -> None:
     node = guarded.follower()
-    client = Etcd3Client(servers.HOST, node.client_port, api_path="/v3/")
+    client = Etcd3Client(HOST, node.client_port, api_path="/v3/")
     client.session.headers["Authorization"] = guarded.login(node, "alice")
     assert client.put("a", "value")
     assert client.get("a") == [b"value"]
@@ -189,7 +190,7 @@ def test_etcd3gw_logs_in_and_is_served(guarded: Guarded) -> None:
 def test_pages_and_probes_need_no_login(guarded: Guarded) -> None:
     for node in guarded.cluster.nodes:
         for path in ("/health", "/livez", "/readyz", "/version", "/metrics"):
-            connection = http.client.HTTPConnection(servers.HOST, node.client_port, timeout=20)
+            connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
             connection.request("GET", path)
             response = connection.getresponse()
             assert (path, response.status) == (path, 200)

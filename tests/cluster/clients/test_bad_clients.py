@@ -20,10 +20,10 @@ import pytest
 from harness import seeds
 from harness.callers.rpc import Caller, calling, refusal
 from harness.deadlines import wait_until
-from harness.nodes import servers
 from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
+from quorate.testing.ports import HOST
 from quorate.wire import errors
 
 MIB = 1 << 20
@@ -70,7 +70,7 @@ def resident_bytes(pid: int) -> int:
 
 
 def connected(node: Node) -> socket.socket:
-    return socket.create_connection((servers.HOST, node.client_port), timeout=20.0)
+    return socket.create_connection((HOST, node.client_port), timeout=20.0)
 
 
 def rest_of(connection: socket.socket) -> bytes:
@@ -184,7 +184,7 @@ def test_headers_over_the_limit_are_refused(node: Node, bystander: Caller) -> No
     metadata = tuple((f"x-{number}", "v" * 8000) for number in range(20))
     with calling(node.endpoint, metadata) as caller, pytest.raises(grpc.RpcError):
         put(caller, b"k", b"v")
-    connection = http.client.HTTPConnection(servers.HOST, node.client_port, timeout=20)
+    connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
     connection.request("GET", "/health", headers={f"X-{number}": "v" * 8000 for number in range(50)})
     try:
         assert connection.getresponse().status in (400, 431)
@@ -207,7 +207,7 @@ def test_an_endless_body_of_the_gateway_is_refused(node: Node, bystander: Caller
 
 @pytest.mark.parametrize("body", [b"{", b"[]", b'{"key": 1}', b'{"key": "Zm9v", "lease": "x"}', b'"\xff"'])
 def test_json_of_the_wrong_kind_is_an_invalid_argument(node: Node, bystander: Caller, body: bytes) -> None:
-    connection = http.client.HTTPConnection(servers.HOST, node.client_port, timeout=20)
+    connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
     connection.request("POST", "/v3/kv/put", body)
     answer = connection.getresponse()
     told = json.loads(answer.read())

@@ -23,10 +23,10 @@ import pytest
 from harness.callers.rpc import Caller, calling, refusal
 from harness.deadlines import wait_until
 from harness.faults import floods
-from harness.nodes import servers
 from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
 from harness.nodes.servers import Node
 from quorate.proto import frames, rpc_pb2
+from quorate.testing.ports import HOST
 from quorate.wire import errors
 
 MIB: Final = 1 << 20
@@ -134,7 +134,7 @@ def descriptors(pid: int) -> int:
 
 
 def connected(node: Node) -> socket.socket:
-    return socket.create_connection((servers.HOST, node.client_port), timeout=TIMEOUT_S)
+    return socket.create_connection((HOST, node.client_port), timeout=TIMEOUT_S)
 
 
 def rest_of(connection: socket.socket) -> bytes:
@@ -213,7 +213,7 @@ def test_giant_http_1_heads_do_not_affect_others(node: Node, bystander: Bystande
 def test_a_million_watchers_do_not_affect_others(node: Node, bystander: Bystander) -> None:
     create = rpc_pb2.WatchRequest(create_request=rpc_pb2.WatchCreateRequest(key=b"k")).SerializeToString()
     thousand = (b"\0" + len(create).to_bytes(4, "big") + create) * 1_000
-    greedy = floods.Pouring(servers.HOST, node.client_port, b"/etcdserverpb.Watch/Watch", TIMEOUT_S)
+    greedy = floods.Pouring(HOST, node.client_port, b"/etcdserverpb.Watch/Watch", TIMEOUT_S)
     try:
         for _ in range(1_000):
             greedy.pour(thousand)
@@ -241,7 +241,7 @@ def test_huge_transactions_do_not_affect_others(node: Node, bystander: Bystander
     ids=["transactions", "arrays", "objects", "escapes"],
 )
 def test_deeply_nested_json_does_not_affect_others(node: Node, bystander: Bystander, body: bytes) -> None:
-    connection = http.client.HTTPConnection(servers.HOST, node.client_port, timeout=TIMEOUT_S)
+    connection = http.client.HTTPConnection(HOST, node.client_port, timeout=TIMEOUT_S)
     try:
         for _ in bystander.rounds(5):
             connection.request("POST", "/v3/kv/txn", body)

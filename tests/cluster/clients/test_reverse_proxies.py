@@ -23,6 +23,7 @@ from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 from quorate.testing.ports import free_port
+from tests.cluster.nginx import NGINX
 
 CADDY = """
 {{
@@ -36,27 +37,6 @@ https://localhost:{port} {{
     transport http {{
       {trust}
     }}
-  }}
-}}
-"""
-NGINX = """
-daemon off;
-pid {directory}/nginx.pid;
-error_log {directory}/nginx.log;
-events {{}}
-http {{
-  access_log off;
-  client_body_temp_path {directory}/body;
-  proxy_temp_path {directory}/proxy;
-  fastcgi_temp_path {directory}/fastcgi;
-  uwsgi_temp_path {directory}/uwsgi;
-  scgi_temp_path {directory}/scgi;
-  server {{
-    listen 127.0.0.1:{port} ssl http2;
-    ssl_certificate {cert};
-    ssl_certificate_key {key};
-    location /etcdserverpb. {{ grpc_pass {grpc}://127.0.0.1:{member}; }}
-    location / {{ proxy_pass {http}://127.0.0.1:{member}; }}
   }}
 }}
 """

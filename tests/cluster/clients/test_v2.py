@@ -17,7 +17,7 @@ from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import kill_service, product_cluster, restart_service
 from harness.nodes.servers import Cluster, Node
-from tests.cluster.failures.test_catching_up import SMALL_SEGMENTS, forget, images_received
+from tests.cluster.catching_up import SMALL_SEGMENTS, forget, images_received
 
 TIMEOUT_S = 60.0
 TTL_S = 5

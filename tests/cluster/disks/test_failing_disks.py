@@ -12,9 +12,9 @@ from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
-from tests.cluster.disks.test_single_node import SMALL_SEGMENTS, small_disk
-from tests.cluster.failures.test_catching_up import same_everywhere
-from tests.cluster.failures.test_sick_members import SERVES_WITHIN_S, clients_of, leader_seen_by
+from tests.cluster.catching_up import same_everywhere
+from tests.cluster.disks.disks import SMALL_SEGMENTS, small_disk
+from tests.cluster.service import SERVES_WITHIN_S, clients_of, leader_seen_by
 
 SLOW_S = 0.7  # per sync; below an election timeout, so that no election replaces the leader
 # Python imports a module of this name at startup. The file named in the environment makes syncs slow.

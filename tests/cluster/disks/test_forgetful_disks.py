@@ -16,7 +16,7 @@ from harness.nodes.cluster import page, quorate_cluster
 from harness.nodes.servers import Node
 from quorate.consensus.recovery.lost_log import AILMENT
 from quorate.proto import rpc_pb2
-from tests.cluster.disks.test_healing import RECOVERIES, everything_is_there, heals, voters, wal_of
+from tests.cluster.disks.healing import RECOVERIES, everything_is_there, heals, voters, wal_of
 from tests.cluster.writing import get, put, writing
 
 VALUE = b"v" * 1500

@@ -15,8 +15,8 @@ from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
-from tests.cluster.disks.test_single_node import SMALL_SEGMENTS, fill, small_disk
-from tests.cluster.failures.test_catching_up import same_everywhere
+from tests.cluster.catching_up import same_everywhere
+from tests.cluster.disks.disks import SMALL_SEGMENTS, fill, small_disk
 
 DISK_MIB = 100  # the log alone keeps 64 MiB
 VALUE = b"v" * 20_000

@@ -18,13 +18,12 @@ from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.consensus.recovery.replacement import Claim, NotGranted, asking
 from quorate.proto import rpc_pb2
-from tests.cluster.disks.test_single_node import scribble
-from tests.cluster.failures.test_catching_up import VALUE, same_everywhere, write_much
+from tests.cluster.catching_up import VALUE, same_everywhere, write_much
+from tests.cluster.disks.disks import scribble
+from tests.cluster.disks.healing import HEALS_WITHIN_S, RECOVERIES, everything_is_there, heals, voters, wal_of
 from tests.cluster.writing import Writer, writing
 
 SMALL_SEGMENTS = {"QUORATE_WAL_SEGMENT_BYTES": str(1 << 20)}
-HEALS_WITHIN_S = 60.0
-RECOVERIES = 'quorate_recoveries_total{what="%s"}'
 
 
 @pytest.fixture(scope="module")
@@ -35,24 +34,6 @@ def whole() -> Iterator[Cluster]:
     with product_cluster(product, 3, "--snapshot-catchup-entries", "20") as cluster:
         write_much(cluster.leader(), 8_000)
         yield cluster
-
-
-def voters(cluster: Cluster) -> dict[int, str]:
-    with calling(cluster.leader().endpoint) as caller:
-        answer = caller.unary("Cluster/MemberList", rpc_pb2.MemberListRequest())
-    return {member.ID: member.name for member in answer.members if not member.isLearner}
-
-
-def heals(cluster: Cluster, victim: Node) -> None:
-    """Check that the member votes and has the same data as the others."""
-    victim.wait_ready()
-    names = sorted(node.name for node in cluster.nodes)
-    wait_until(lambda: sorted(voters(cluster).values()) == names, "all members vote", HEALS_WITHIN_S)
-    same_everywhere(cluster)
-
-
-def wal_of(node: Node) -> Path:
-    return node.data_dir / "member" / "wal"
 
 
 def damaged_log(node: Node) -> None:
@@ -127,14 +108,6 @@ def test_a_follower_names_the_leader_to_a_healing_member(whole: Cluster) -> None
     with pytest.raises(NotGranted) as refused:
         asking(ssl.create_default_context)(follower.peer_url, claim)
     assert refused.value.leader_urls == (leader.peer_url,)
-
-
-def everything_is_there(cluster: Cluster, writer: Writer) -> None:
-    for node in cluster.nodes:
-        with calling(node.endpoint) as caller:
-            found = caller.unary("KV/Range", rpc_pb2.RangeRequest(key=b"w/", range_end=b"w0", serializable=True))
-        known = {bytes(kv.key): kv.mod_revision for kv in found.kvs}
-        assert writer.acknowledged.items() <= known.items()
 
 
 def database_of(node: Node) -> Path:

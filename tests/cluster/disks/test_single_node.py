@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import socket
-import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -22,13 +20,12 @@ from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster, quorate_cluster
 from harness.nodes.servers import Cluster, Node
-from harness.suite.skips import PRIVILEGES
 from quorate.proto import rpc_pb2
+from quorate.testing.ports import HOST
 from quorate.wire import errors
+from tests.cluster.disks.disks import SMALL_SEGMENTS, fill, scribble, small_disk
 from tests.cluster.writing import CALL_S_MAX, Writer, get, put, writing
 
-DISK_MIB = 24
-SMALL_SEGMENTS = {"QUORATE_WAL_SEGMENT_BYTES": str(1 << 20)}
 ENDS_WITHIN_S = 30.0
 LEASE = 7
 
@@ -45,30 +42,6 @@ def cluster_on_small_disk() -> Iterator[tuple[Cluster, Node]]:
             node.wait_ready()
             yield cluster, node
             node.kill()
-
-
-@contextmanager
-def small_disk(at: Path, size_mib: int = DISK_MIB) -> Iterator[None]:
-    """A small file system. Only root can mount one."""
-    at.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "tmpfs", str(at)]
-    if os.geteuid() != 0 or subprocess.run(mount, capture_output=True, check=False).returncode:
-        pytest.skip(f"{PRIVILEGES}mounting a small file system takes root")
-    try:
-        yield
-    finally:
-        subprocess.run(["umount", "--lazy", str(at)], check=True)
-
-
-def fill(path: Path) -> None:
-    """Fill the remaining space."""
-    with path.open("wb", buffering=0) as file:
-        for size in (1 << 16, 1 << 12):
-            try:
-                while True:
-                    file.write(b"\0" * size)
-            except OSError:
-                pass
 
 
 def refused(node: Node) -> str | None:
@@ -239,12 +212,6 @@ def last_words(node: Node) -> str:
     return sentence.removeprefix("quorate: ")
 
 
-def scribble(path: Path, offset: int, size: int = 64) -> None:
-    with path.open("r+b") as file:
-        file.seek(offset)
-        file.write(b"\xa5" * size)
-
-
 def test_a_damaged_database_is_rebuilt_from_the_log(copy: Cluster) -> None:
     node = copy.nodes[0]
     (database,) = node.data_dir.glob("**/snap/db")
@@ -290,7 +257,7 @@ def test_the_log_of_another_cluster_is_named(copy: Cluster) -> None:
 
 def test_a_port_in_use_is_named(copy: Cluster) -> None:
     node = copy.nodes[0]
-    with socket.create_server((servers.HOST, node.client_port)):
+    with socket.create_server((HOST, node.client_port)):
         assert last_words(node) == (
             f"cannot listen on http://{node.endpoint} (--listen-client-urls): address already in use"
         )

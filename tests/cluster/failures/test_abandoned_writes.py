@@ -14,8 +14,9 @@ import h2.connection
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
 from harness.nodes.cluster import paused, quorate_cluster
-from harness.nodes.servers import HOST, Node
+from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
+from quorate.testing.ports import HOST
 from tests.cluster.writing import get, put
 
 PUT = "/etcdserverpb.KV/Put"

@@ -16,40 +16,19 @@ from harness.callers.rpc import calling
 from harness.chaos.disks import Disk, why_no_disks
 from harness.checking.checker import check
 from harness.checking.history import Change
-from harness.checking.traffic import Traffic, committed_log, traffic
+from harness.checking.traffic import committed_log, traffic
 from harness.deadlines import wait_until
 from harness.nodes.cluster import SERVICES, Service, kill_service, paused, quorate_cluster, wait_restarted
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
+from tests.cluster.checked_load import judged, more
 
 OPERATIONS_BEFORE = 150  # writes acknowledged before the fault
 OPERATIONS_AFTER = 150  # writes acknowledged after it: the cluster recovers by itself
-SERVES_WITHIN_S = 30.0
 ENDS_WITHIN_S = 30.0
 POWER_CUTS = 2
 BACK_WITHIN_S = 90.0  # all nodes start at once, on a machine that may be busy
 MISSED = 200  # revisions
-
-
-def judged(cluster: Cluster, crowd: Traffic) -> None:
-    """Stop the traffic. Check that all members have the same log and that the history is linearizable."""
-    operations = crowd.stop()
-    for node in cluster.nodes:
-        node.wait_ready()
-    logs = [committed_log(node.endpoint) for node in cluster.nodes]
-    assert all(log == logs[0] for log in logs), "the members disagree"
-    assert len({hashed(node, logs[0][-1].revision) for node in cluster.nodes}) == 1, "the members' hashes differ"
-    assert [] == check(operations, logs[0]), f"{crowd.failures}"
-
-
-def hashed(node: Node, revision: int) -> int:
-    with calling(node.endpoint) as caller:
-        return int(caller.unary("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=revision)).hash)
-
-
-def more(crowd: Traffic, count: int, what: str, within_s: float = SERVES_WITHIN_S) -> None:
-    target = crowd.done + count
-    wait_until(lambda: crowd.done >= target, f"{count} more operations {what} ({crowd.failures})", within_s)
 
 
 def kill_node(node: Node) -> None:

@@ -15,26 +15,14 @@ import pytest
 from harness.deadlines import wait_until
 from harness.nodes.cluster import SERVICES, Service, paused, quorate_cluster, service_pid, service_pids
 from harness.nodes.servers import Cluster, Node
-from tests.cluster.writing import Writer, put
-
-SERVES_WITHIN_S = 30.0  # two election timeouts, and a margin for a busy machine
+from tests.cluster.service import SERVES_WITHIN_S, clients_of, leader_seen_by
+from tests.cluster.writing import put
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with quorate_cluster(3) as made:
         yield made
-
-
-def leader_seen_by(node: Node) -> int:
-    return node.status()["leader"]
-
-
-@contextmanager
-def clients_of(nodes: list[Node]) -> Iterator[Writer]:
-    with Writer([node.endpoint for node in nodes]) as writer:
-        writer.wait_for(20)
-        yield writer
 
 
 @pytest.mark.parametrize("service", SERVICES)

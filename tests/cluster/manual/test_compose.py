@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import ssl
 import subprocess
 import sys
@@ -15,19 +14,13 @@ import pytest
 
 from quorate.node.check import health
 from quorate.testing.ports import free_port
+from tests.cluster.manual.engine import engine_answers
 
 ROOT = Path(__file__).resolve().parents[3]
 BUILD_S_MAX = 600
 START_S_MAX = 180
 
 pytestmark = pytest.mark.containers
-
-
-def engine_answers() -> bool:
-    if shutil.which("docker") is None:
-        return False
-    asked = subprocess.run(["docker", "compose", "ls"], capture_output=True, timeout=60, check=False)
-    return asked.returncode == 0
 
 
 class Composed:

@@ -11,7 +11,7 @@ import pytest
 from harness.nodes import document
 from harness.nodes.document import Shell
 from harness.programs.etcd import etcdctls
-from tests.cluster.manual.test_compose import engine_answers
+from tests.cluster.manual.engine import engine_answers
 
 IN_CONTAINERS: Final = "A container with a configuration file"
 PLAYED: Final = [

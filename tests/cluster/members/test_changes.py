@@ -16,7 +16,7 @@ from harness.nodes import members, servers
 from harness.nodes.cluster import paused, quorate_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.testing.ports import free_port
-from tests.cluster.failures.test_nothing_lost import judged, more
+from tests.cluster.checked_load import judged, more
 
 pytestmark = pytest.mark.timeout(300)
 OPERATIONS_BETWEEN = 60  # acknowledged writes after each step

@@ -20,8 +20,8 @@ from harness.faults.system_calls import Place, killing, needs_strace
 from harness.nodes import members, servers
 from harness.nodes.cluster import product_cluster, quorate_cluster
 from harness.nodes.servers import Cluster, Node
-from tests.cluster.failures.test_catching_up import SMALL_SEGMENTS, images_received, same_everywhere, write_much
-from tests.cluster.failures.test_nothing_lost import judged, more
+from tests.cluster.catching_up import SMALL_SEGMENTS, images_received, same_everywhere, write_much
+from tests.cluster.checked_load import judged, more
 
 pytestmark = pytest.mark.timeout(400)
 OPERATIONS_BETWEEN = 60

@@ -16,11 +16,12 @@ from harness.nodes.servers import Cluster, Node
 from harness.programs.etcd import etcdctls
 from quorate.client import Client
 from quorate.proto import rpc_pb2 as rpc
+from quorate.testing.ports import HOST
 
 
 def ask(node: Node, method: str, path: str, body: str = "", **headers: str) -> tuple[int, str, str]:
     """Return the status, content type and body of an answer."""
-    connection = http.client.HTTPConnection(servers.HOST, node.peer_port, timeout=20)
+    connection = http.client.HTTPConnection(HOST, node.peer_port, timeout=20)
     try:
         connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
         answer = connection.getresponse()
@@ -142,7 +143,7 @@ def test_a_promotion_through_the_peer_port_needs_root_while_auth_is_on() -> None
 def test_etcdctl_gets_status_health_and_members_from_the_peer_port() -> None:
     with quorate_cluster(1) as cluster:
         node = cluster.nodes[0]
-        address = f"{servers.HOST}:{node.peer_port}"
+        address = f"{HOST}:{node.peer_port}"
         with calling(address) as asked, calling(node.endpoint) as usual:
             usual.unary("KV/Put", rpc.PutRequest(key=b"secret", value=b"x"))
             assert asked.unary("Maintenance/Status", rpc.StatusRequest()).version

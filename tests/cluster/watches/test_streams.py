@@ -15,8 +15,9 @@ import pytest
 from harness.callers.rpc import Caller, calling, refusal
 from harness.deadlines import wait_until
 from harness.nodes.cluster import quorate_cluster
-from harness.nodes.servers import HOST, Cluster, Node
+from harness.nodes.servers import Cluster, Node
 from quorate.proto import kv_pb2, rpc_pb2
+from quorate.testing.ports import HOST
 from quorate.wire import errors
 
 REQUEST_BYTES_MAX = 100_000

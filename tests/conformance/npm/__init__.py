@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from tests.conformance import programs
+from tests.conformance.clients import programs
 
 HERE: Final = Path(__file__).parent
 INSTALLED_WITHIN_S: Final = 100.0

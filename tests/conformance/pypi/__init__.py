@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from tests.conformance import programs
+from tests.conformance.clients import programs
 
 HERE: Final = Path(__file__).parent
 

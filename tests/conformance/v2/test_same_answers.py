@@ -17,9 +17,9 @@ from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
 from harness.programs import etcd
 from harness.programs.etcd import etcdctls
-from tests.conformance import v2_scenarios as scenarios
-from tests.conformance.v2_commands import COMMANDS
-from tests.conformance.v2_walk import walk
+from tests.conformance.v2 import scenarios
+from tests.conformance.v2.commands import COMMANDS
+from tests.conformance.v2.walk import walk
 
 STEPS: Final = 150
 SEEDS: Final = range(4)

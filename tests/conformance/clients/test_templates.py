@@ -11,6 +11,7 @@ import pytest
 from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.programs.etcd import etcdctls
+from quorate.testing.ports import HOST
 
 PREFIX: Final = "/docker/node/"
 RENDER: Final = """
@@ -29,7 +30,7 @@ def test_a_file_follows_the_registered_nodes(node: servers.Node, tmp_path: Path)
     if not etcdctls():
         pytest.skip("no etcdctl found: install Debian's etcd-client")
     file = tmp_path / "nodes.conf"
-    client = etcd3gw.client(host=servers.HOST, port=node.client_port, timeout=20, api_path="/v3/")
+    client = etcd3gw.client(host=HOST, port=node.client_port, timeout=20, api_path="/v3/")
     client.put(f"{PREFIX}1", "10.0.0.1:80")
     etcdctl = next(iter(etcdctls().values()))
     environment = os.environ | {

@@ -7,11 +7,12 @@ import etcd3gw
 import pytest
 
 from harness.nodes import servers
+from quorate.testing.ports import HOST
 
 
 @pytest.fixture
 def client(node: servers.Node) -> etcd3gw.Etcd3Client:
-    return etcd3gw.client(host=servers.HOST, port=node.client_port, timeout=20, api_path="/v3/")
+    return etcd3gw.client(host=HOST, port=node.client_port, timeout=20, api_path="/v3/")
 
 
 def test_put_get_and_delete(client: etcd3gw.Etcd3Client) -> None:

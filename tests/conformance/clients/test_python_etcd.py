@@ -10,6 +10,7 @@ import pytest
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
 from harness.programs import etcd as installed
+from quorate.testing.ports import HOST
 
 etcd = pytest.importorskip("etcd", reason="no python-etcd found: `pip install python-etcd`")
 auth = pytest.importorskip("etcd.auth")
@@ -24,7 +25,7 @@ def both() -> Iterator[list[Any]]:
     with ExitStack() as stack:
         products = (servers.etcd(installed.generation("3.4").server), servers.quorate())
         nodes = [stack.enter_context(product_cluster(product, 1, "--enable-v2")).nodes[0] for product in products]
-        yield [etcd.Client(host=servers.HOST, port=node.client_port, read_timeout=WAIT_S) for node in nodes]
+        yield [etcd.Client(host=HOST, port=node.client_port, read_timeout=WAIT_S) for node in nodes]
 
 
 def keys(client: Any) -> Any:

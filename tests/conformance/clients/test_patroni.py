@@ -18,7 +18,7 @@ from harness.nodes.secure import secured_cluster
 from quorate.client import Client, methods
 from quorate.proto import auth_pb2
 from quorate.proto import rpc_pb2 as rpc
-from tests.conformance import patroni
+from tests.conformance.clients import patroni
 
 TTL_S: Final = 10
 LOOP_WAIT_S: Final = 2

@@ -17,7 +17,7 @@ from harness.nodes.proxies import proxy
 from harness.programs import go
 from quorate.client import Client
 from tests.cluster.guarded import PASSWORD, guarded_cluster
-from tests.conformance.programs import Program, running
+from tests.conformance.clients.programs import Program, running
 
 pytestmark = pytest.mark.clients
 ANSWER_S: Final = 300.0

@@ -25,8 +25,7 @@ from urllib.request import urlopen
 import yaml
 
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from quorate.testing.ports import free_ports
+from quorate.testing.ports import HOST, free_ports
 
 USER: Final = "postgres"
 SCOPE: Final = "conformance"
@@ -105,7 +104,7 @@ class Member:
     def state(self) -> dict[str, Any]:
         """Patroni's own status: role, state, timeline. Empty if it does not answer."""
         try:
-            with urlopen(f"http://{servers.HOST}:{self.rest_port}/patroni", timeout=5) as answer:
+            with urlopen(f"http://{HOST}:{self.rest_port}/patroni", timeout=5) as answer:
                 said = answer.read()
         except HTTPError as not_well:
             said = not_well.read()
@@ -118,7 +117,7 @@ class Member:
 
     def is_leader(self) -> bool:
         """Whether it holds the leader key and its database accepts writes."""
-        url = f"http://{servers.HOST}:{self.rest_port}/primary"
+        url = f"http://{HOST}:{self.rest_port}/primary"
         with suppress(URLError, OSError), urlopen(url, timeout=5) as answer:
             return bool(answer.status == 200)
         return False
@@ -131,7 +130,7 @@ class Member:
     def sql(self, statement: str) -> str:
         """The database's answer, unaligned. Raises CalledProcessError on an error."""
         command = ["psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", statement]
-        address = ["-h", servers.HOST, "-p", str(self.database_port), "-U", USER, "-d", "postgres"]
+        address = ["-h", HOST, "-p", str(self.database_port), "-U", USER, "-d", "postgres"]
         environment = os.environ | {"PGPASSWORD": PASSWORD, "PGCONNECT_TIMEOUT": "5"}
         ran = subprocess.run([*command, *address], capture_output=True, text=True, check=True, env=environment)
         return ran.stdout.strip()
@@ -191,8 +190,8 @@ def patroni_members(
 
 
 def _settings(member: Member, reached: dict[str, Any], dynamic: dict[str, Any]) -> dict[str, Any]:
-    rest = f"{servers.HOST}:{member.rest_port}"
-    database = f"{servers.HOST}:{member.database_port}"
+    rest = f"{HOST}:{member.rest_port}"
+    database = f"{HOST}:{member.database_port}"
     return {
         "scope": SCOPE,
         "name": member.name,
@@ -211,8 +210,8 @@ def _settings(member: Member, reached: dict[str, Any], dynamic: dict[str, Any]) 
             },
             "pg_hba": [
                 "local all all trust",
-                f"host all all {servers.HOST}/32 md5",
-                f"host replication replicator {servers.HOST}/32 md5",
+                f"host all all {HOST}/32 md5",
+                f"host replication replicator {HOST}/32 md5",
             ],
             "parameters": {"unix_socket_directories": str(member.directory), "fsync": "off"},
             "basebackup": ["no-sync", {"checkpoint": "fast"}],

@@ -17,7 +17,7 @@ from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 
-PUTS: Final = Path(__file__).parent / "java" / "Puts.java"
+PUTS: Final = Path(__file__).parents[1] / "java" / "Puts.java"
 COUNT: Final = 60
 
 pytestmark = [pytest.mark.clients, pytest.mark.skipif(shutil.which("javac") is None, reason="needs a JDK")]
