@@ -1,16 +1,33 @@
-"""Turn the figures of all rounds into rows of a table, and write the table to a document."""
+"""Turn the figures of all rounds into rows of tables: one with the goals, and those of the manual."""
 
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import groupby
+from math import inf, nan
 from pathlib import Path
 from typing import Final
 
 from bench.cases.basic import Case, Figures, Goal
 
-BEGIN: Final = "<!-- bench:begin -->"
-END: Final = "<!-- bench:end -->"
 UNITS: Final = {"throughput": "/s", "ms": " ms", "mib": " MiB", "s": " s", "bytes": " B", "per": "/s"}
+WORDS: Final = {
+    "throughput": "calls",
+    "p50_ms": "median latency",
+    "p99_ms": "99th percentile",
+    "cpu_s": "CPU time",
+    "took_s": "duration",
+    "rss_mib": "resident memory after a restart",
+    "loaded_rss_mib": "resident memory after loading",
+    "private_mib": "private memory",
+    "pss_mib": "proportional memory",
+    "first_answer_ms": "restart until the first answer",
+    "keys_only_ms": "keys only",
+    "whole_ms": "with values",
+    "kept": "share of the throughput that is left",
+    "watcher_bytes": "memory per watcher",
+    "put_p99_grew": "growth of the 99th percentile",
+}
 
 Pair = tuple[Figures, Figures]  # baseline and candidate of one round
 
@@ -47,7 +64,7 @@ def rows(case: Case, pairs: Sequence[Pair]) -> list[Row]:
         both = [(a[name], b[name]) for a, b in pairs if name in a and name in b]
         if not both:
             continue
-        ratios = [b / a if a else float("inf") for a, b in both]
+        ratios = [b / a if a else inf for a, b in both]
         judged.append(
             Row(
                 case,
@@ -69,39 +86,62 @@ def amount(figure: str, value: float) -> str:
     return f"{value:,.0f}{unit}" if value >= 100 else f"{value:.3g}{unit}"
 
 
-def table(judged: Sequence[Row], names: tuple[str, str]) -> str:
-    """A Markdown table of all rows."""
+def verdicts(judged: Sequence[Row], names: tuple[str, str]) -> str:
+    """A table of all rows with their spread and their goals."""
     lines = [
-        f"| case | figure | {names[0]} | {names[1]} | ratio | min … max | goal | |",
+        f"| case | figure | {names[0]} | {names[1]} | ratio | min … max (pairs) | goal | |",
         "|---|---|---:|---:|---:|---:|---:|---|",
     ]
     for row in judged:
-        name = row.goal.figure
         goal = f"{row.goal} {'itself' if row.goal.own else ''}".strip()
         lines.append(
-            f"| {row.case.title} | {name} | {amount(name, row.baseline)} | {amount(name, row.candidate)} "
-            f"| {row.ratio:.3g} | {row.ratio_min:.3g} … {row.ratio_max:.3g} ({row.pairs}) | {goal} "
-            f"| {'reached' if row.passed else '**missed**'} |"
+            f"| {row.case.name} | {row.goal.figure} | {_amounts(row)} | {row.ratio:.3g} "
+            f"| {row.ratio_min:.3g} … {row.ratio_max:.3g} ({row.pairs}) | {goal} | {'' if row.passed else 'MISSED'} |"
         )
     return "\n".join(lines)
 
 
-def section(judged: Sequence[Row], names: tuple[str, str], facts: Mapping[str, str]) -> str:
-    """The text between the markers of the document."""
-    described = "\n".join(f"- {name}: {value}" for name, value in facts.items())
-    explained = (
-        "Each figure is the median over the rounds; the ratio is the median of the rounds' ratios, "
-        "with the smallest and the largest beside it and the number of pairs in brackets."
-    )
-    return f"{described}\n\n{explained}\n\n{table(judged, names)}"
+def table(judged: Sequence[Row], names: tuple[str, str]) -> str:
+    """A table for users, with a line for each figure."""
+    lines = [f"| case | figure | {names[0]} | {names[1]} | ratio |", "|---|---|---:|---:|---:|"]
+    for row in judged:
+        figure = WORDS.get(row.goal.figure, row.goal.figure)
+        lines.append(f"| {row.case.title} | {figure} | {_amounts(row)} | {row.ratio:.2g} |")
+    return "\n".join(lines)
 
 
-def write(document: Path, text: str) -> None:
-    """Replace the text between the markers. If a document has no markers, they are added at its end."""
+def comparison(judged: Sequence[Row], names: tuple[str, str]) -> str:
+    """A table for users of cases that all have the same figures: a line for each case, and the means."""
+    compared = ("throughput", "p99_ms", "cpu_s")
+    lines = [
+        f"| case | {names[0]} | {names[1]} | {' | '.join(WORDS[figure] for figure in compared)} |",
+        "|---|---:|---:|---:|---:|---:|",
+    ]
+    for case, of_case in groupby(judged, lambda row: row.case):
+        found = {row.goal.figure: row for row in of_case}
+        ratios = (f"{found[figure].ratio:.2f}" if figure in found else "" for figure in compared)
+        lines.append(f"| {case.title} | {_amounts(found['throughput'])} | {' | '.join(ratios)} |")
+    means = " | ".join(f"**{mean(judged, figure):.2f}**" for figure in compared)
+    return "\n".join([*lines, f"| **geometric mean** | | | {means} |"])
+
+
+def mean(judged: Sequence[Row], figure: str) -> float:
+    """The geometric mean of the ratios of one figure. Ratios to or of 0 are left out."""
+    ratios = [row.ratio for row in judged if row.goal.figure == figure and 0 < row.ratio < inf]
+    return statistics.geometric_mean(ratios) if ratios else nan
+
+
+def _amounts(row: Row) -> str:
+    return f"{amount(row.goal.figure, row.baseline)} | {amount(row.goal.figure, row.candidate)}"
+
+
+def write(document: Path, place: str, text: str) -> None:
+    """Replace the text between the markers of a place. If the document has none, they are added at its end."""
+    begin, end = f"<!-- {place}:begin -->", f"<!-- {place}:end -->"
     old = document.read_text() if document.exists() else "# Performance\n"
-    before, begin, rest = old.partition(BEGIN)
-    after = rest.partition(END)[2] if begin else "\n"
+    before, found, rest = old.partition(begin)
+    after = rest.partition(end)[2] if found else "\n"
     document.parent.mkdir(parents=True, exist_ok=True)
-    if not begin:
+    if not found:
         before = before.rstrip("\n") + "\n\n"
-    document.write_text(f"{before}{BEGIN}\n{text}\n{END}{after}")
+    document.write_text(f"{before}{begin}\n{text}\n{end}{after}")

@@ -29,7 +29,7 @@ MIB: Final = 2**20
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """One row of the table: a figure and its bound.
+    """One row of the table: a figure and its bound, if it has one.
 
     The bound applies to the ratio candidate / baseline; with `own` it applies to the candidate's figure.
     """
@@ -44,7 +44,8 @@ class Goal:
         return (self.at_least is None or value >= self.at_least) and (self.at_most is None or value <= self.at_most)
 
     def __str__(self) -> str:
-        return f"≥ {self.at_least:g}" if self.at_least is not None else f"≤ {self.at_most:g}"
+        bounds = (("≥", self.at_least), ("≤", self.at_most))
+        return ", ".join(f"{sign} {bound:g}" for sign, bound in bounds if bound is not None)
 
 
 @dataclass(slots=True)

@@ -95,6 +95,13 @@ def client_flags(authority: Authority, node: Node) -> tuple[str, ...]:
     )
 
 
+def encrypt(authority: Authority, node: Node) -> None:
+    """Let a node that is not started yet require certificates on its client port and its peer port."""
+    issue(authority, node)
+    encrypted = tuple(word.replace("http://", "https://") for word in node.flags)
+    node.flags = (*encrypted, *peer_flags(authority, node), *client_flags(authority, node))
+
+
 @contextmanager
 def secured_cluster(directory: Path, size: int, *flags: str) -> Iterator[Secured]:
     """A running cluster that requires certificates on the client port and the peer port."""
@@ -103,9 +110,8 @@ def secured_cluster(directory: Path, size: int, *flags: str) -> Iterator[Secured
     with product_cluster(servers.quorate(), size, ready=False) as cluster:
         secured = Secured(cluster, authority, cert, key)
         for node in cluster.nodes:
-            issue(authority, node)
-            encrypted = tuple(word.replace("http://", "https://") for word in node.flags)
-            node.flags = (*encrypted, *peer_flags(authority, node), *client_flags(authority, node), *flags)
+            encrypt(authority, node)
+            node.flags += flags
             node.start()
         for node in cluster.nodes:
             secured.wait_ready(node)

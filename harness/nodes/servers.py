@@ -207,6 +207,10 @@ class Cluster:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.remove()
+
+    def remove(self) -> None:
+        """Kill all members and remove their data."""
         for node in self.nodes:  # a clean stop of three etcd takes 7 s, spent on handovers to stopping members
             node.kill()
             node.remove_sockets()

@@ -2,7 +2,10 @@
 
 from pathlib import Path
 
+import pytest
+
 from bench import report
+from bench.cases import go_client
 from bench.cases.basic import Case, Goal
 
 
@@ -35,13 +38,32 @@ def test_a_figure_measured_only_in_the_first_round_counts_once() -> None:
 
 def test_table_is_replaced_between_its_markers(tmp_path: Path) -> None:
     document = tmp_path / "performance.md"
-    document.write_text(f"before\n{report.BEGIN}\nold\n{report.END}\nafter\n")
-    report.write(document, "new")
-    assert f"before\n{report.BEGIN}\nnew\n{report.END}\nafter\n" == document.read_text()
+    document.write_text("before\n<!-- bench:begin -->\nold\n<!-- bench:end -->\nafter\n")
+    report.write(document, "bench", "new")
+    assert "before\n<!-- bench:begin -->\nnew\n<!-- bench:end -->\nafter\n" == document.read_text()
 
 
 def test_document_without_markers_gets_them(tmp_path: Path) -> None:
     document = tmp_path / "docs" / "performance.md"
-    report.write(document, "new")
-    report.write(document, "newer")
-    assert f"# Performance\n\n{report.BEGIN}\nnewer\n{report.END}\n" == document.read_text()
+    report.write(document, "bench", "new")
+    report.write(document, "bench", "newer")
+    assert "# Performance\n\n<!-- bench:begin -->\nnewer\n<!-- bench:end -->\n" == document.read_text()
+
+
+def test_the_comparison_shows_wins_losses_and_their_mean_without_goals() -> None:
+    judged = []
+    for case, rate in zip(go_client.GO_CASES, (800.0, 50.0), strict=False):
+        judged += report.rows(case, [({"throughput": 100.0, "cpu_s": 2.0}, {"throughput": rate, "cpu_s": 1.0})])
+    *_, won, lost, mean = report.comparison(judged, ("etcd", "quorate")).splitlines()
+    assert won.endswith("| 100/s | 800/s | 8.00 |  | 0.50 |")
+    assert lost.endswith("| 100/s | 50/s | 0.50 |  | 0.50 |")
+    assert mean.startswith("| **geometric mean** | | | **2.00** |")
+
+
+def test_the_last_summary_of_etcds_program_counts_and_failed_calls_are_no_figure() -> None:
+    summary = "Summary:\n  Requests/sec:\t{}\n\nLatency distribution:\n  99% in {} secs.\n  99.9% in 9 secs.\n"
+    output = summary.format(1, 1) + summary.format("1.5e+03", "2.5e-03")
+    assert {"throughput": 1500.0, "p99_ms": 2.5} == go_client.parse(output)
+    for wrong in ("", output + "Error distribution:\n  [3]\tetcdserver: too many requests"):
+        with pytest.raises(go_client.LoadFailedError):
+            go_client.parse(wrong)
