@@ -40,7 +40,7 @@ class Member:
 
 
 @pytest.fixture
-def field(tmp_path):
+def cluster(tmp_path):
     return ChaosCluster(0, tmp_path, [Member()], Network(0), {}, {}, None)
 
 
