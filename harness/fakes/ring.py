@@ -49,6 +49,10 @@ class FakeRing:
         self.read_error: EtcdError | None = None  # if set, storage answers every range with it
         self.permits_direct_reads = False  # storage answers linearizable reads that skip consensus
         self.is_silent = False  # consensus drops its requests, as if it had no leader
+        self.dropped: list[tuple[int, ...]] = []  # the places of answers that the worker no longer wants
+        self.unanswered: list[tuple[int, int, int]] | None = (
+            None  # if set, the test answers by `send_part`
+        )
         self.part_bytes = 0  # storage sends its answers in parts of this size, the first part twice
         self.backup: bytes | None = None  # the stream that storage sends for a snapshot; None: it refuses
         self.seen: list[tuple[int, int]] = []  # (message kind, op) of each command that reached storage
@@ -160,6 +164,8 @@ class FakeRing:
                             for chunk in messages.chunks_of(body):
                                 refusal = messages.DIRECT_REFUSED.pack(chunk.number, chunk.origin.incarnation)
                                 channel.send(Kind.DIRECT_READ, refusal)
+                        elif kind == Kind.DROP_RESULT:
+                            self.dropped.append(messages.RESULT_PART.unpack(body)[:3])
                         elif kind in (Kind.READ, Kind.LOCAL, Kind.PROPOSE, Kind.DIRECT_READ):
                             self._apply(kind, body)
             endpoint.flush()
@@ -271,13 +277,20 @@ class FakeRing:
     def _answer(self, chunk: Chunk, results: list[bytes]) -> None:
         assert self._storage is not None
         channel = self._storage.channels.get(Address(Part.API, chunk.origin.worker))
-        if channel is not None and self.part_bytes:
+        if self.unanswered is not None:
+            self.unanswered += [(chunk.number, chunk.origin.incarnation, at) for at in range(len(results))]
+        elif channel is not None and self.part_bytes:
             for position, result in enumerate(results):
                 self._send_parts(channel, (chunk.number, chunk.origin.incarnation, position), result)
         elif channel is not None:
             body = messages.pack_results(chunk.number, chunk.origin.incarnation, 0, results)
             channel.send(Kind.RESULTS, body)
         asyncio.get_running_loop().call_soon(self._flush_storage)
+
+    def send_part(self, place: tuple[int, int, int], marks: int, part: bytes) -> None:
+        assert self._storage is not None
+        self._storage.channels[Address(Part.API)].send(Kind.RESULT_PART, messages.RESULT_PART.pack(*place, marks), part)
+        self._flush_storage()
 
     def _send_parts(self, channel: Channel, place: tuple[int, int, int], result: bytes) -> None:
         body, size = result[messages.RESULT.size :], self.part_bytes

@@ -22,6 +22,7 @@ from quorate.storage.v2.events import Waits
 from quorate.wire import errors
 from quorate.wire.messages import (
     CONSENSUS_WORKER,
+    DROPPABLE,
     FIRST_PART,
     LAST_PART,
     RESULT,
@@ -65,7 +66,7 @@ class Answers:
         self._readers = readers
         self._vacuum = vacuum
         self._early: list[tuple[Channel, int, bytes]] = []  # from a replay, for workers that have not connected yet
-        self._late: list[LargeAnswer] = []  # large answers that are ready
+        self._late: dict[Place, LargeAnswer] = {}  # large answers, in the order in which they send their next part
         self._defragmenting: list[Place] = []
         self._compacting: list[tuple[Place, int]] = []
         self._unalarmed: list[Place] = []
@@ -74,7 +75,7 @@ class Answers:
     @property
     def is_late(self) -> bool:
         """Large answers can be sent, or wait for room in a channel."""
-        return bool(self._late) and any(answer.flow.can_advance for answer in self._late)
+        return bool(self._late) and any(answer.flow.can_advance for answer in self._late.values())
 
     def reply(self, origin: Origin, number: int, results: Sequence[Answer]) -> None:
         """Answer a chunk. Results that are not ready yet are sent later."""
@@ -89,7 +90,7 @@ class Answers:
             self._send(origin, number, first, ready)
             first, ready = position + 1, []
             if isinstance(result, bytes):  # small answers, those of writes above all, never wait or are lost behind it
-                self._late.append(LargeAnswer((origin, number, position), Flow([result[RESULT.size :]])))
+                self._add_late((origin, number, position), Flow([result[RESULT.size :]]))
             elif isinstance(result, OutOfSpace):
                 self._unalarmed.append((origin, number, position))
             elif isinstance(result, Wait):
@@ -154,7 +155,7 @@ class Answers:
             if len(body) < PART_BYTES:
                 self._send(*place, [answered(body)])
             else:
-                self._late.append(LargeAnswer(place, Flow([body])))
+                self._add_late(place, Flow([body]))
 
     def defragmented(self) -> None:
         """Answer the waiting Defragment requests: all free space was returned."""
@@ -165,35 +166,49 @@ class Answers:
     def send_late(self) -> None:
         """Send each worker the next part of its large answers, so that small answers never wait behind a large one.
 
-        If a worker does not read, its large answers wait here. Other workers are not affected.
+        They take turns. If a worker does not read, its large answers wait here. Other workers are not affected.
         """
         if not self._late:
             return
-        late, self._late = self._late, []
-        begun: set[Place] = set()  # a request that was repeated has a second answer, which must wait for the first
-        for answer in late:
-            channel = self._endpoint.channels.get(_address(answer.place[0]))
-            if answer.place in begun or not self._advance(answer, channel):
-                begun.add(answer.place)
-                self._late.append(answer)
+        for place, answer in list(self._late.items()):
+            channel = self._endpoint.channels.get(_address(place[0]))
+            has_room = channel is None or channel.backlog_bytes <= LATE_BACKLOG_BYTES
+            if _is_gone(answer, channel):
+                self._drop(place)
+            elif has_room and answer.flow.can_advance:
+                del self._late[place]
+                if not self._advance(answer, channel):
+                    self._late[place] = answer
+
+    def drop(self, worker: Channel, head: bytes) -> None:
+        """Stop reading and sending the answer of this RESULT_PART, for which no client waits any more."""
+        number, incarnation, position, _marks = RESULT_PART.unpack(head)
+        for place in list(self._late):
+            origin = place[0]
+            if (_address(origin), origin.incarnation, *place[1:]) == (worker.peer, incarnation, number, position):
+                self._drop(place)
+
+    def _add_late(self, place: Place, flow: Flow) -> None:
+        self._drop(place)  # a request that was repeated has a second answer, which begins anew
+        self._late[place] = LargeAnswer(place, flow)
+
+    def _drop(self, place: Place) -> None:
+        if (answer := self._late.pop(place, None)) is not None:
+            answer.flow.is_unwanted = True
 
     def _advance(self, answer: LargeAnswer, channel: Channel | None) -> bool:
-        """Send the next part, if there is one. Returns True if nothing is left to send, or nobody to send it to."""
+        """Send the next part. Returns True if nothing is left to send."""
         origin, number, position = answer.place
         flow = answer.flow
-        is_open = channel is not None and channel.opened and channel.peer_incarnation == origin.incarnation
-        if answer.is_begun and not is_open:
-            flow.is_unwanted = True  # the worker asks again when it is connected
-            return True
-        if not flow.can_advance or (channel is not None and channel.backlog_bytes > LATE_BACKLOG_BYTES):
-            return False
-        accepts_parts = is_open and channel is not None and channel.knows_result_parts
+        accepts_parts = channel is not None and channel.opened and channel.knows_result_parts
         is_small = flow.is_complete and flow.size <= PART_BYTES and not answer.is_begun
         if channel is None or is_small or not accepts_parts or flow.is_too_large or origin.worker == CONSENSUS_WORKER:
-            if flow.is_complete:
-                self._send(origin, number, position, flow.result(), count=1)
-            return flow.is_complete
-        marks = 0 if answer.is_begun else FIRST_PART
+            flow.is_sent_whole = True
+            if not flow.is_complete:
+                return False
+            self._send(origin, number, position, flow.result(), count=1)
+            return True
+        marks = DROPPABLE if answer.is_begun else DROPPABLE | FIRST_PART
         answer.is_begun = True
         pieces = flow.pop_part()
         if flow.is_over:
@@ -204,7 +219,7 @@ class Answers:
     def _deliver_to(self, origin: Origin, number: int, position: int) -> Callable[[Body], None]:
         def deliver(body: Body) -> None:
             flow = body if isinstance(body, Flow) else Flow([body] if isinstance(body, bytes) else body)
-            self._late.append(LargeAnswer((origin, number, position), flow))
+            self._add_late((origin, number, position), flow)
 
         return deliver
 
@@ -224,6 +239,13 @@ class Answers:
             self.dropped_results += count
             return
         channel.send(Kind.RESULTS, RESULTS.pack(number, origin.incarnation, first, count), *results)
+
+
+def _is_gone(answer: LargeAnswer, channel: Channel | None) -> bool:
+    """Whether the worker has ended, or has lost the parts so far. It repeats its request when it is connected again."""
+    if channel is None:
+        return True
+    return channel.peer_incarnation != answer.place[0].incarnation if channel.opened else answer.is_begun
 
 
 def _address(origin: Origin) -> Address:

@@ -273,6 +273,8 @@ class Service:
                         self._held.append(body)
                 case Kind.DIRECT_READ:
                     self._answer_directly(channel, body)
+                case Kind.DROP_RESULT:
+                    self.answers.drop(channel, body)
                 case Kind.DIRECT:
                     self._permit_direct_reads(body)
                 case Kind.START:

@@ -91,6 +91,7 @@ class Kind(IntEnum):
     DIRECT_READ = 28  # a chunk of linearizable reads; if refused, storage returns its number: ask consensus
     RESULT_PART = 29  # ResultPart: a piece of a large answer, so that small ones need not wait for all of it
     WANTED = 32  # to api the header of a chunk that had to wait; back the chunk without its abandoned commands
+    DROP_RESULT = 33  # to storage the head of a RESULT_PART: no client waits for the rest of this answer
 
 
 class EntryKind(IntEnum):
@@ -278,6 +279,7 @@ RESULT: Final = Struct("<BI")  # error id of wire.errors (0: none), length of th
 RESULT_PART: Final = Struct("<QIHB")  # chunk number, worker incarnation, position of the answer, marks; then the bytes
 FIRST_PART: Final = 1  # marks of a RESULT_PART
 LAST_PART: Final = 2
+DROPPABLE: Final = 4  # the sender knows DROP_RESULT
 REFUSE: Final = Struct("<QIB")  # chunk number, worker incarnation, error id; refuses the whole chunk
 
 

@@ -16,6 +16,7 @@ from quorate.storage.reads.scans import Deferred, Task
 from quorate.storage.v2.events import Waits
 from quorate.wire import errors
 from quorate.wire.messages import (
+    DROPPABLE,
     FIRST_PART,
     LAST_PART,
     RESULT_PART,
@@ -47,7 +48,7 @@ class FakeChannel:
         body = b"".join(parts)
         if kind == Kind.RESULT_PART:
             assert self.knows_result_parts
-            self.parts.append((RESULT_PART.unpack_from(body)[3], body[RESULT_PART.size :]))
+            self.parts.append((RESULT_PART.unpack_from(body)[3] & ~DROPPABLE, body[RESULT_PART.size :]))
         else:
             assert Kind.RESULTS == kind
             self.sent.append(body)
@@ -158,3 +159,31 @@ def test_an_answer_that_is_too_large_becomes_an_error(monkeypatch: pytest.Monkey
     ((_, _, _, [(error_id, text)]),) = map(unpack_results, worker.sent)
     assert errors.TOO_MANY_REQUESTS.id == error_id
     assert b"trying to send message larger than max (1048576 vs. 786432)" in text
+
+
+def test_large_answers_take_turns_on_a_slow_channel() -> None:
+    endpoint = FakeEndpoint(1)
+    (worker,) = endpoint.channels.values()
+    worker.knows_result_parts = True
+    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+    for number, letter in enumerate((b"a", b"b", b"c")):
+        answers.reply(Origin(1, INCARNATION, 0), number, [pack_result(0, letter * (5 * PART_BYTES))])
+    for _ in range(6):
+        worker.backlog_bytes = LATE_BACKLOG_BYTES  # room for one part
+        answers.send_late()
+    assert b"abcabc" == b"".join(part[:1] for _, part in worker.parts)
+
+
+def test_the_answer_to_a_repeated_request_replaces_the_first_one() -> None:
+    endpoint = FakeEndpoint(1)
+    (worker,) = endpoint.channels.values()
+    worker.knows_result_parts = True
+    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+    for letter in (b"a", b"b"):
+        answers.reply(Origin(1, INCARNATION, 0), 1, [pack_result(0, letter * (3 * PART_BYTES))])
+        answers.send_late()
+    while answers.is_late:
+        worker.taken()
+        answers.send_late()
+    expected = [(FIRST_PART, b"a"), (FIRST_PART, b"b"), (0, b"b"), (LAST_PART, b"b")]
+    assert expected == [(marks, part[:1]) for marks, part in worker.parts]

@@ -6,6 +6,7 @@ import shutil
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -20,13 +21,16 @@ from quorate.storage.db import scrub
 from quorate.storage.machine import corruption
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc import kvstore, ranges
+from quorate.storage.reads import flows, scans
 from quorate.storage.service import Service
 from quorate.wire import errors, system
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,
     EVENTS,
+    LAST_PART,
     REFUSE,
+    RESULT_PART,
     START,
     STORAGE_HELLO,
     STORAGE_WORKER,
@@ -273,6 +277,64 @@ def test_a_large_range_is_answered_behind_its_neighbours(ring: Ring, monkeypatch
     response = rpc_pb2.RangeResponse.FromString(heard[1][3][0][1])
     assert [b"k%05d" % number for number in range(3000)] == [pair.key for pair in response.kvs]
     assert 3000 == response.count
+
+
+class LargeList:
+    """A list of sixty stretches, of which the test plays the api worker."""
+
+    KEYS, VALUE_BYTES = 600, 10_000
+
+    def __init__(self, ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+        for module in (flows, scans):
+            monkeypatch.setattr(module, "STRETCH_BYTES", 100_000)
+            monkeypatch.setattr(module, "PART_BYTES", 20_000)
+        monkeypatch.setattr(answers, "LATE_BACKLOG_BYTES", 20_000)
+        self.ring = ring
+        self.values = [b"%05d" % number * (self.VALUE_BYTES // 5) for number in range(self.KEYS)]
+        for start in range(0, self.KEYS, 50):
+            ring.entry(*[put(b"k%05d" % number, self.values[number]) for number in range(start, start + 50)])
+            ring.results()
+        ring.read(get(b"k", b"l"), number=4)
+        ring.until(lambda: ring.api.of(Kind.RESULT_PART))
+        (self.flow,) = (answer.flow for answer in ring.service.answers._late.values())
+
+    def stall(self) -> None:
+        """Run storage alone until it has nothing more to do."""
+        readers, deadline = self.ring.service.readers, time.monotonic() + 20
+        while readers.running or readers.wants_turn or (self.flow.wants_more and not self.flow.is_complete):
+            deadlines.check(deadline)
+            self.ring.service.turn(1)
+
+    def response(self) -> rpc_pb2.RangeResponse:
+        parts = partial(self.ring.api.of, Kind.RESULT_PART)
+        self.ring.until(lambda: RESULT_PART.unpack_from(parts()[-1])[3] & LAST_PART)
+        return rpc_pb2.RangeResponse.FromString(b"".join(part[RESULT_PART.size :] for part in parts()))
+
+
+def test_a_list_is_read_as_it_is_sent_and_keeps_its_revision(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+    large = LargeList(ring, monkeypatch)
+    large.stall()
+    assert large.flow.size < large.KEYS * large.VALUE_BYTES // 2
+    ring.entry(put(b"k00599", b"newer"))
+    compaction = rpc_pb2.CompactionRequest(revision=ring.state.store.revision + 1)
+    ring.entry(pack_command(Op.COMPACT, compaction.SerializeToString()))
+    response = large.response()
+    assert (large.KEYS, large.values) == (response.count, [pair.value for pair in response.kvs])
+
+
+@pytest.mark.parametrize("end", ["its client has gone", "its worker has restarted"])
+def test_a_list_is_not_read_to_its_end_if(end: str, ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+    large = LargeList(ring, monkeypatch)
+    large.stall()
+    if end == "its client has gone":
+        ring.api.channel.send(Kind.DROP_RESULT, ring.api.of(Kind.RESULT_PART)[0][: RESULT_PART.size])
+    else:
+        ring.neighbours.remove(ring.api)
+        ring.api.endpoint.close()
+        ring.api = ring.neighbour(Address(Part.API))
+    ring.until(lambda: large.flow.is_unwanted and not any(ring.service.readers.revisions()))
+    assert not large.flow.is_complete
+    assert not ring.service.answers.is_late
 
 
 def compact(ring: Ring, revision: int) -> None:

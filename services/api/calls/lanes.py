@@ -17,7 +17,7 @@ class Waiting:
 
     __slots__ = (
         *("abandoned", "commands", "dones", "earliest", "kind", "left"),
-        *("number", "packed", "parts", "sooner", "started_at"),
+        *("number", "packed", "part_at", "parts", "sooner", "started_at"),
     )
 
     def __init__(self, kind: int, number: int, started_at: float) -> None:
@@ -31,6 +31,7 @@ class Waiting:
         self.sooner: dict[int, float] = {}  # position: deadline set by the client
         self.earliest = inf  # the earliest of these deadlines
         self.parts: dict[int, list[memoryview]] | None = None  # position: what has arrived of a large answer
+        self.part_at = -inf  # when the last of these parts arrived
         self.abandoned: dict[int, Done] | None = None  # callbacks of cancelled calls, by their `id`
 
     def abandon(self, done: Done) -> None:
@@ -38,6 +39,9 @@ class Waiting:
         if self.abandoned is None:
             self.abandoned = {}
         self.abandoned[id(done)] = done
+
+    def is_abandoned(self, done: Done) -> bool:
+        return self.abandoned is not None and id(done) in self.abandoned
 
     def remove_unwanted(self, now: float) -> list[tuple[Done, EtcdError]]:
         """Keep only the commands that a client still waits for. Returns the open callbacks of the others, each with
@@ -51,7 +55,7 @@ class Waiting:
         for position, (command, done) in enumerate(zip(commands, dones, strict=True)):
             if done is None:
                 continue
-            if self.abandoned is not None and id(done) in self.abandoned:
+            if self.is_abandoned(done):
                 unwanted.append((done, errors.CONTEXT_CANCELED))
             elif sooner.get(position, inf) <= now:
                 unwanted.append((done, errors.CONTEXT_DEADLINE_EXCEEDED))

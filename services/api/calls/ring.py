@@ -7,7 +7,8 @@ and its callbacks, in order. There is no task, timer or message object per call.
 
 After a neighbour restarts, reads are sent again, as they change nothing. Writes are not, because they may have been
 applied: their answer comes after the replay, or they time out. All calls time out as in etcd, after five seconds and
-two election timeouts. One sweep every tenth of a second checks all of them.
+two election timeouts; a large answer has this time for each of its parts. One sweep every tenth of a second checks all
+of them.
 
 A write that has to wait, here for consensus or there for a leader, goes on only if its client still waits: the call is
 neither cancelled nor past its deadline. The client may have written a newer value meanwhile.
@@ -148,6 +149,13 @@ class Ring:
             self._flush_scheduled = True
             self._loop.call_soon(self._flush)
         return partial(chunk.abandon, done) if lane is self.writes else None
+
+    def add_large(
+        self, lane: Lane, op: int, body: bytes, done: Done, expires_at: float | None, identity: bytes
+    ) -> Cancel:
+        """Like `add`, for a read whose answer may be large. Cancelling it stops the transfer of such an answer."""
+        self.add(lane, op, body, done, expires_at, identity)
+        return partial((lane.open or lane.full[-1]).abandon, done)
 
     def call(self, op: ClusterOp, body: bytes, done: Done, expires_at: float | None = None) -> Cancel:
         """Send a request that consensus answers itself. The result is as for a write in `add`."""
@@ -421,9 +429,15 @@ class Ring:
     def _on_result_part(self, body: bytes) -> None:
         """Collect a large answer. The first part comes again if storage restarted meanwhile or was asked twice."""
         number, incarnation, position, marks = messages.RESULT_PART.unpack_from(body)
-        waiting = self._waiting.get(number)
-        if waiting is None or incarnation != self._endpoint.incarnation:
+        if incarnation != self._endpoint.incarnation:
             return
+        waiting = self._waiting.get(number)
+        if waiting is None or not self._awaits(waiting, position):
+            if marks & messages.DROPPABLE and not marks & messages.LAST_PART:
+                self.storage.send(Kind.DROP_RESULT, body[: messages.RESULT_PART.size])
+                self.flush_soon()
+            return
+        waiting.part_at = self._loop.time()
         if waiting.parts is None:
             waiting.parts = {}
         if marks & messages.FIRST_PART:
@@ -435,6 +449,18 @@ class Ring:
             done = self._pop_callback(waiting, position)
             if done is not None:
                 answer_in_parts(done, parts) if accepts_parts(done) else answer_one(done, 0, b"".join(parts))
+
+    def _awaits(self, waiting: Waiting, position: int) -> bool:
+        """Whether a client still waits for this answer. A call that it has cancelled ends here."""
+        done = waiting.dones[position]
+        if done is not None and not waiting.is_abandoned(done):
+            return True
+        if waiting.parts:
+            waiting.parts.pop(position, None)
+        if done is not None:
+            self._pop_callback(waiting, position)
+            answer_one(done, errors.CONTEXT_CANCELED.id, b"")
+        return False
 
     def _on_refuse(self, body: bytes) -> None:
         number, incarnation, error_id = messages.REFUSE.unpack_from(body)
@@ -524,7 +550,8 @@ class Ring:
                 continue
             if waiting.started_at + self._timeout_s > now:
                 break
-            overdue.append(waiting)
+            if waiting.part_at + self._timeout_s <= now:
+                overdue.append(waiting)
         for waiting in overdue:
             self._fail(waiting, self._timeout_error(waiting))
         if self._waiting:

@@ -67,7 +67,7 @@ class KV:
         part_bytes = SMALL_PART_BYTES if SMALL_PARTS in context.metadata else self._limits.request_bytes_max
         return RangeStream(self._ring, self._callers, context, responses, done, part_bytes)
 
-    def range(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
+    def range(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         ring = self._ring
         request = None if is_plain_range(body) else RangeRequest.FromString(body)
         is_serializable = request is not None and request.serializable
@@ -78,7 +78,8 @@ class KV:
         lane = ring.local if is_serializable else ring.reads
         if context.identity:
             done = partial(self._read, lane, Op.RANGE, body, context, done, expires_at)
-        ring.add(lane, _RANGE, body, done, expires_at, context.identity)
+        add = ring.add if request is None else ring.add_large
+        return add(lane, _RANGE, body, done, expires_at, context.identity)
 
     def put(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         quota = self._quota

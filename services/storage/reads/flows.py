@@ -10,6 +10,7 @@ from quorate.wire import errors
 from quorate.wire.messages import RESULT, pack_result
 
 PART_BYTES: Final = 256 * 1024  # about; larger answers are sent in parts of this size
+STRETCH_BYTES: Final = 8 << 20  # read at once; the next stretch begins when half of this is left to send
 ANSWER_BYTES_MAX: Final = 2**31 - 1  # the largest gRPC message
 
 
@@ -21,6 +22,8 @@ class Flow:
         self.size = 0  # of everything added
         self.is_complete = False  # nothing will be added
         self.is_unwanted = False  # nobody takes what is added
+        self.is_sent_whole = False  # nothing leaves before it is complete
+        self._sent_bytes = 0
         self._parts: deque[bytes] = deque()
         self._position = 0  # in the first of them
         for part in parts:
@@ -36,6 +39,11 @@ class Flow:
     @property
     def is_too_large(self) -> bool:
         return self.size > ANSWER_BYTES_MAX
+
+    @property
+    def wants_more(self) -> bool:
+        """Whether the next stretch should be read now."""
+        return self.is_sent_whole or self.size - self._sent_bytes <= STRETCH_BYTES // 2
 
     @property
     def can_advance(self) -> bool:
@@ -65,6 +73,7 @@ class Flow:
                 part = part[start : start + PART_BYTES]
             pieces.append(part)
             size += len(part)
+        self._sent_bytes += size
         return pieces
 
     def result(self) -> list[bytes]:

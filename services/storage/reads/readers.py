@@ -39,6 +39,7 @@ class Readers:
         self._tasks: deque[tuple[Deliver, Work, Refuse | None]] = deque()
         self._naming: tuple[Deliver, Scan, Refuse | None] | None = None
         self._reading: dict[Future[Body], tuple[Deliver, Work]] = {}
+        self._paused: list[Scan] = []  # until more of their flows was sent
 
     def submit(self, deliver: Deliver, work: Work, refuse: Refuse | None = None) -> None:
         """Queue work; `deliver` is called with its result.
@@ -73,6 +74,8 @@ class Readers:
             yield work.revision
         for _, work in self._reading.values():
             yield work.revision
+        for scan in self._paused:
+            yield scan.revision
         if self._naming:
             yield self._naming[1].revision
 
@@ -103,16 +106,25 @@ class Readers:
                 self._wake()
 
     def collect(self) -> None:
-        """Deliver the results of finished reads."""
-        if not self._reading:
+        """Deliver the results of finished reads, and queue the scans that may go on."""
+        if not self._reading and not self._paused:
             return
         for future in [future for future in self._reading if future.done()]:
             deliver, work = self._reading.pop(future)
             deliver(future.result())
-            if isinstance(work, Scan):
+            if isinstance(work, Scan) and work.is_unfinished:
+                self._paused.append(work)
+            elif isinstance(work, Scan):
                 self.range_seconds.add(system.clock.perf_counter() - work.began)
             if isinstance(work, KeyScan):
                 work.remember()
+        paused, self._paused = self._paused, []
+        for scan in paused:
+            if scan.flow is not None and scan.is_unfinished:
+                if scan.flow.wants_more:
+                    self.submit(_delivered, scan)
+                else:
+                    self._paused.append(scan)
 
     def on_disk_full(self) -> None:
         """Refuse the queued reads that can be refused: the changes applied before them cannot be written."""
@@ -135,15 +147,17 @@ class Readers:
         self._pool.shutdown(wait=True, cancel_futures=True)
 
     def _start(self, deliver: Deliver, work: Work, refuse: Refuse | None, commit: Callable[[], bool]) -> None:
-        if not commit():
+        is_begun = isinstance(work, Scan) and work.flow is not None  # its records were committed
+        if not is_begun and not commit():
             (self._tasks if isinstance(work, Task) else self._waiting).appendleft((deliver, work, refuse))
             self.on_disk_full()
             return
         future: Future[Any]
         if isinstance(work, Scan) and work.can_flow:
-            flow = Flow()
-            deliver(flow)
-            future = self._pool.submit(work.read_into, flow, self._wake)
+            if work.flow is None:
+                work.flow = Flow()
+                deliver(work.flow)
+            future = self._pool.submit(work.read_stretch, work.flow, self._wake)
             self._reading[future] = (_delivered, work)
         else:
             future = self._pool.submit(work.read)
@@ -151,5 +165,5 @@ class Readers:
         future.add_done_callback(lambda _: self._wake())
 
 
-def _delivered(_nothing: None) -> None:
+def _delivered(_nothing: object) -> None:
     """The answer was delivered when its reader started."""

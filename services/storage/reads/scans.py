@@ -19,7 +19,7 @@ from quorate.storage.db.records import integer_field
 from quorate.storage.mvcc import ranges
 from quorate.storage.mvcc.kvstore import Store, walk_back
 from quorate.storage.mvcc.ranges import KeyList
-from quorate.storage.reads.flows import PART_BYTES, Flow
+from quorate.storage.reads.flows import PART_BYTES, STRETCH_BYTES, Flow
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -68,11 +68,14 @@ class Scan:
         self.revision = revision
         self.header = header
         self.is_named = False  # all keys were collected
+        self.flow: Flow | None = None  # the answer, once `read_stretch` is used
         self.began = system.clock.perf_counter()
         self._store = store
         self._bound = revision + 1 << MAIN_SHIFT
         self._behind: bytes | None = None
         self._records: list[int] = []
+        self._read_records = 0  # that are in the flow
+        self._ending = b""
         self._walks: list[tuple[int, bytes]] = []  # (position in `_records`, key) of records newer than the bound
         is_now = revision == store.revision
         self._count = store.count(request.key, request.range_end) if is_now else 0
@@ -138,23 +141,32 @@ class Scan:
 
     @property
     def can_flow(self) -> bool:
-        """Whether the answer can be sent while it is being read, with `read_into`."""
+        """Whether the answer can be sent while it is being read, with `read_stretch`."""
         return self._joins_blobs and not self.request.count_only
 
-    def read_into(self, flow: Flow, wake: Callable[[], None]) -> None:
-        """Like `read`, but add the answer to `flow` piece by piece and call `wake` after each."""
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether the flow needs another stretch."""
+        return self.flow is not None and not (self.flow.is_complete or self.flow.is_unwanted)
+
+    def read_stretch(self, flow: Flow, wake: Callable[[], None]) -> None:
+        """Like `read`, but add the next STRETCH_BYTES of the answer to `flow`, and call `wake` after each piece."""
         connection = schema.open_reader(self._store.database.path, is_mapped=True)
         try:
-            records = self._walked(connection)
-            count = self._count if self._count or self._wanted else len(records)
-            limit = ranges.limit_of(self.request) or len(records)
-            flow.add(self.header)
-            for piece in _pieces(connection, records[:limit]):
+            if not flow.size:
+                records = self._walked(connection)
+                count = self._count if self._count or self._wanted else len(records)
+                limit = ranges.limit_of(self.request) or len(records)
+                self._records, self._ending = records[:limit], ranges.ending(count, count > limit)
+                flow.add(self.header)
+            ends_at = flow.size + STRETCH_BYTES
+            for piece in _pieces(connection, self._records, self._read_records):
                 flow.add(b"".join(piece))
-                if flow.is_unwanted:
+                self._read_records += len(piece)
+                if flow.is_unwanted or flow.size >= ends_at:
                     return
                 wake()
-            flow.add(ranges.ending(count, count > limit))
+            flow.add(self._ending)
             flow.is_complete = True
         finally:
             connection.close()
@@ -177,9 +189,9 @@ class Scan:
         return ranges.respond(self.request, records, count, self.header, fetch)
 
 
-def _pieces(connection: sqlite3.Connection, records: list[int]) -> Iterator[list[bytes]]:
-    """The blobs of records in order, about PART_BYTES at once."""
-    start, count = 0, FETCH_RECORDS_FIRST
+def _pieces(connection: sqlite3.Connection, records: list[int], start: int = 0) -> Iterator[list[bytes]]:
+    """The blobs of records in order from a position, about PART_BYTES at once."""
+    count = FETCH_RECORDS_FIRST
     while start < len(records):
         piece = read_in_order(connection, records[start : start + count])
         yield piece
