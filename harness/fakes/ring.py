@@ -50,9 +50,7 @@ class FakeRing:
         self.permits_direct_reads = False  # storage answers linearizable reads that skip consensus
         self.is_silent = False  # consensus drops its requests, as if it had no leader
         self.dropped: list[tuple[int, ...]] = []  # the places of answers that the worker no longer wants
-        self.unanswered: list[tuple[int, int, int]] | None = (
-            None  # if set, the test answers by `send_part`
-        )
+        self.unanswered: list[tuple[int, int, int]] | None = None  # if set, the test answers by `send_part`
         self.part_bytes = 0  # storage sends its answers in parts of this size, the first part twice
         self.backup: bytes | None = None  # the stream that storage sends for a snapshot; None: it refuses
         self.seen: list[tuple[int, int]] = []  # (message kind, op) of each command that reached storage

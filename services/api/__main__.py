@@ -13,11 +13,12 @@ from quorate.api.calls.readiness import wait_joined
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics import tracing
 from quorate.api.port.listener import Listener, ListenSocket
-from quorate.node.process import board, lifecycle
+from quorate.node.process import board, lifecycle, memory
 from quorate.node.settings.config import Config
 
 ACCEPT_S: Final = 5.0  # of a start, during which connections wait in the backlog; a usual start joins sooner
 NEIGHBOURS_S: Final = 1.0  # between two checks of the other processes
+RELEASE_S: Final = 30.0
 GRACE_S: Final = 5.0  # for calls in progress at shutdown
 
 
@@ -39,6 +40,7 @@ async def main(config: Config) -> None:
             if expiry is not None and number == 0:
                 clocks.append(tasks.create_task(expiry.watch()))
             clocks.append(tasks.create_task(follow_neighbours(ring, calls)))
+            clocks.append(tasks.create_task(release_memory()))
             clocks.append(tasks.create_task(serve(config, ring, listener, sockets)))
             await stop.wait()
             for clock in clocks:
@@ -76,6 +78,13 @@ async def follow_neighbours(ring: Ring, calls: Calls) -> None:
         ring.check_gaps()
         calls.note_hung(board.hung())
         await asyncio.sleep(NEIGHBOURS_S)
+
+
+async def release_memory() -> None:
+    """Return the memory of large answers to the system. It would stay with this process."""
+    while True:
+        await asyncio.sleep(RELEASE_S)
+        memory.release()
 
 
 if __name__ == "__main__":
