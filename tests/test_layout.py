@@ -8,7 +8,7 @@ from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-FOLDER_FILES_MAX = 16
+FOLDER_FILES_MAX = 20  # about 15 is the aim; the modules of the client library are public and cannot move
 SOURCE = {
     ".".join(path.relative_to(ROOT).with_suffix("").parts).replace("services", "quorate", 1): path
     for top in ("services", "harness", "bench")
