@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+from typing import Protocol
 
+from harness.simulation.raft_disk import SimDisk
+from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import AppendAck, Entry, HeartbeatAck, Message, Role, Vote, VoteResp
 
-if TYPE_CHECKING:
-    from harness.simulation.raft_cluster import SimCluster, SimMember
+
+class Member(Protocol):
+    """The host of one core."""
+
+    core: RaftCore
+    disk: SimDisk
+    life: int
+
+    @property
+    def id(self) -> int: ...
 
 
-def check_promise(member: SimMember, message: Message) -> None:
+def check_promise(member: Member, message: Message) -> None:
     """A member sends a vote or an acknowledgement only after its disk holds the state behind it."""
     disk = member.disk
     match message:
@@ -39,7 +49,7 @@ class Ledger:
         self._handed_seen: dict[tuple[int, int], int] = {}
         self.reads_checked = 0
 
-    def note_committed(self, member: SimMember, entries: Sequence[Entry]) -> None:
+    def note_committed(self, member: Member, entries: Sequence[Entry]) -> None:
         """State machine safety: all members apply the same entry at each index, in order."""
         assert [entry.index for entry in entries] == list(range(entries[0].index, entries[-1].index + 1))
         key = (member.id, member.life)
@@ -48,17 +58,17 @@ class Ledger:
         for entry in entries:
             assert self.committed.setdefault(entry.index, entry) == entry, "state machine safety"
 
-    def note_snapshot(self, member: SimMember, index: int) -> None:
+    def note_snapshot(self, member: Member, index: int) -> None:
         """After a snapshot, committed entries continue behind its index."""
         assert index >= self._handed_seen.get((member.id, member.life), 0), "a snapshot took applied entries back"
         self._handed_seen[(member.id, member.life)] = index + 1
 
-    def check_read(self, member: SimMember, committed_when_asked: int, read_index: int) -> None:
+    def check_read(self, member: Member, committed_when_asked: int, read_index: int) -> None:
         """A linearizable read sees all entries that were committed when it arrived."""
         assert read_index >= committed_when_asked, f"stale read on {member.id}"
         self.reads_checked += 1
 
-    def check(self, cluster: SimCluster, member: SimMember) -> None:
+    def check(self, members: Mapping[int, Member], member: Member) -> None:
         """Check all invariants after an event on `member`."""
         core = member.core
         key = (member.id, member.life)
@@ -69,7 +79,7 @@ class Ledger:
             if core.role is Role.LEADER:
                 assert core.term_at(core.commit_index) == core.term, "an older term was committed by counting"
             if core.role is Role.LEADER and core.commit_index > self.committed_index:
-                _check_quorum_has(cluster, member, core.commit_index)
+                _check_quorum_has(members, member, core.commit_index)
             self.committed_index = max(self.committed_index, core.commit_index)
         if core.role is Role.LEADER:
             known = self.leaders.get(core.term)
@@ -79,7 +89,7 @@ class Ledger:
             else:
                 assert known == member.id, f"two leaders in term {core.term}"
 
-    def _check_leader_completeness(self, member: SimMember) -> None:
+    def _check_leader_completeness(self, member: Member) -> None:
         """A new leader has every committed entry (paper 5.4). Entries of newer leaders may be missing if the result of
         its own election arrived late.
         """
@@ -90,9 +100,9 @@ class Ledger:
             if index >= member.core.first_index:
                 assert term == entry.term, f"leader {member.id} lacks committed entry {index}"
 
-    def check_logs_match(self, cluster: SimCluster) -> None:
+    def check_logs_match(self, members: Mapping[int, Member]) -> None:
         """Two entries with the same index and term have equal logs before them (paper 5.3)."""
-        logs = [{entry.index: entry for entry in member.disk.log} for member in cluster.members.values()]
+        logs = [{entry.index: entry for entry in member.disk.log} for member in members.values()]
         for position, one in enumerate(logs):
             for other in logs[:position]:
                 shared = sorted(one.keys() & other.keys(), reverse=True)
@@ -103,12 +113,12 @@ class Ledger:
                         agreed = True
 
 
-def _check_quorum_has(cluster: SimCluster, leader: SimMember, index: int) -> None:
+def _check_quorum_has(members: Mapping[int, Member], leader: Member, index: int) -> None:
     """An entry is committed only after a quorum has it on disk."""
     term = leader.core.term_at(index)
     conf = leader.core.conf_state
     for voters in filter(None, (conf.voters, conf.outgoing)):
-        disks = [cluster.members[voter].disk for voter in voters]
+        disks = [members[voter].disk for voter in voters]
         holding = sum(
             index <= disk.base.index or (index <= disk.last_index() and disk.term(index) == term) for disk in disks
         )

@@ -7,7 +7,8 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from harness.simulation.raft_cluster import TICK, Faults, SimCluster, SimDisk, SimMember
+from harness.simulation.raft_cluster import TICK, Faults, SimCluster, SimMember
+from harness.simulation.raft_disk import SimDisk
 from quorate.consensus.raft.confchange import replacement
 from quorate.consensus.raft.messages import ConfChange, ConfChangeKind, ConfState, RaftConfig
 
@@ -97,10 +98,10 @@ def run_seed(seed: int, kind: type[LosingCluster] = LosingCluster) -> LosingClus
     config = RaftConfig(id=1, election_ticks=rng.choice([5, 10]), pre_vote=rng.random() < 0.8)
     cluster = kind(seed, rng.choice([3, 3, 5]), faults, config)
     cluster.run(lambda: False, 150 * TICK)
-    cluster.ledger.check_logs_match(cluster)
+    cluster.ledger.check_logs_match(cluster.members)
     cluster.calm()
     healed = cluster.run(lambda: cluster.lost is None, 600 * TICK)
     assert healed, "a member did not come back"
     assert cluster.converges(300 * TICK), "no progress after all faults ended"
-    cluster.ledger.check_logs_match(cluster)
+    cluster.ledger.check_logs_match(cluster.members)
     return cluster

@@ -35,9 +35,9 @@ def run_seed(seed: int, kinds: tuple[str, ...] = ()) -> SimCluster:
     )
     cluster = SimCluster(seed, rng.choice([1, 3, 3, 5]), rng.choice([0, 2]), faults, config)
     cluster.run(lambda: False, 100 * TICK)
-    cluster.ledger.check_logs_match(cluster)
+    cluster.ledger.check_logs_match(cluster.members)
     cluster.calm()
     converged = cluster.converges(300 * TICK)
-    cluster.ledger.check_logs_match(cluster)
+    cluster.ledger.check_logs_match(cluster.members)
     assert converged, "no progress after all faults ended"
     return cluster
