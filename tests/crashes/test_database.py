@@ -21,7 +21,7 @@ from quorate.storage.db import snapshot
 from quorate.storage.mvcc.hashkv import hash_kv
 from quorate.wire.messages import MAIN_SHIFT
 from tests.crashes.disk import SECTOR_BYTES
-from tests.crashes.test_log import IMAGES, SEED, scratch
+from tests.crashes.settings import IMAGES, SEED, scratch
 from tests.storage.member import Member
 
 SHARE = 5  # one image in five is of the database

@@ -19,7 +19,7 @@ from harness.faults.failing_sqlite import FULL, IO_ERRORS, Failure, failing
 from quorate.storage.db.database import Database, DiskFull
 from quorate.storage.mvcc.hashkv import hash_kv
 from quorate.wire.messages import MAIN_SHIFT
-from tests.crashes.test_log import SEED, scratch
+from tests.crashes.settings import SEED, scratch
 from tests.storage.member import Member
 
 ROUNDS = 4

@@ -37,7 +37,7 @@ from quorate.storage.db import scrub
 from quorate.storage.db.schema import DamagedDatabase, WrongFormat, means_damage
 from quorate.wire.messages import Op
 from tests.crashes.disk import lay_out
-from tests.crashes.test_log import scratch
+from tests.crashes.settings import scratch
 from tests.storage.member import Member
 
 FLIPS = int(os.environ.get("QUORATE_FLIPS", "600"))

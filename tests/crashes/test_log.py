@@ -6,18 +6,12 @@
 from __future__ import annotations
 
 import errno
-import os
 import random
-import shutil
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
 
-from harness import seeds
 from quorate.consensus.log import segments, wal
 from quorate.consensus.log.wal import NoSpace, Wal
 from quorate.consensus.members.membership import Member, Membership, Meta
@@ -26,12 +20,10 @@ from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap
 from quorate.node.settings.config import Config
 from tests.crashes.disk import ERRORS, MODES, Disk, lay_out, recording
+from tests.crashes.settings import IMAGES, SEED, scratch
 
-IMAGES = int(os.environ.get("QUORATE_CRASH_IMAGES", "3000"))
-SEED = seeds.fixed(1)
 SEGMENT_BYTES = 16 * 1024
 STEPS = 40
-MEMORY = Path("/dev/shm")
 
 
 @dataclass(frozen=True)
@@ -53,16 +45,6 @@ class Model:
 
     def term(self, index: int) -> int:
         return next((entry.term for entry in self.entries if entry.index == index), self.base_term)
-
-
-@contextmanager
-def scratch() -> Iterator[Path]:
-    """A directory in memory, if the system supports that, because each image is read only once."""
-    path = Path(tempfile.mkdtemp(prefix="quorate-images-", dir=MEMORY if MEMORY.is_dir() else None))
-    try:
-        yield path
-    finally:
-        shutil.rmtree(path)
 
 
 class World:

@@ -18,9 +18,7 @@ from quorate.wire import errors
 from quorate.wire.backups import pack_order
 from quorate.wire.messages import APPLIED, SPACE, UNBOUNDED, Kind, Op, pack_command
 from tests.storage.member import Member
-from tests.storage.test_service import Ring, get, put, ring
-
-__all__ = ["ring"]
+from tests.storage.ring import Ring, get, put
 
 
 def test_a_checkpoint_starts_at_its_limit_and_not_before(ring: Ring) -> None:

@@ -14,9 +14,8 @@ from quorate.storage.db import snapshot
 from quorate.storage.mvcc.events import History
 from quorate.wire.messages import SNAPSHOT_POSITION, Kind, Op, pack_command, unpack_results
 from quorate.wire.watching import HISTORY_READ
-from tests.storage.test_service import Ring, get, put, ring
+from tests.storage.ring import Ring, get, put
 
-__all__ = ["ring"]
 WITHIN_S = 5.0
 
 

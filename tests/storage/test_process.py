@@ -37,7 +37,7 @@ from quorate.wire.messages import (
     unpack_results,
 )
 from quorate.wire.sockets import Address
-from tests.storage.test_service import Neighbour
+from tests.storage.ring import Neighbour
 from tests.storage.twin import Twin
 
 CLUSTER_ID, MEMBER_ID = 11, 22

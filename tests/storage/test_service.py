@@ -2,28 +2,18 @@
 
 from __future__ import annotations
 
-import shutil
-import tempfile
 import time
-from collections.abc import Callable, Iterator
 from functools import partial
-from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from harness import deadlines
-from quorate.node import logs
 from quorate.proto import rpc_pb2
 from quorate.storage import answers, background
 from quorate.storage.db import scrub
 from quorate.storage.machine import corruption
-from quorate.storage.machine.state import State
 from quorate.storage.mvcc import kvstore, ranges
 from quorate.storage.reads import flows, scans
-from quorate.storage.service import Service
-from quorate.wire import errors, system
+from quorate.wire import errors
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,
@@ -31,14 +21,12 @@ from quorate.wire.messages import (
     LAST_PART,
     REFUSE,
     RESULT_PART,
-    START,
     STORAGE_HELLO,
     STORAGE_WORKER,
     EntryKind,
     Kind,
     Op,
     Origin,
-    Part,
     Role,
     chunks_of,
     commands_of,
@@ -46,134 +34,7 @@ from quorate.wire.messages import (
     pack_command,
     unpack_results,
 )
-from quorate.wire.sockets import Address, Channel, Endpoint
-
-CLUSTER_ID, MEMBER_ID = 11, 22
-
-
-class Neighbour:
-    """A neighbour process of storage that records the messages it receives."""
-
-    def __init__(self, directory: Path, address: Address) -> None:
-        self.endpoint = Endpoint(directory, address)
-        self.hellos: list[bytes] = []
-        self.heard: list[tuple[int, bytes]] = []
-        self.endpoint.when_opened(lambda _channel, hello: self.hellos.append(hello))
-        self.channel: Channel = self.endpoint.connect(Address(Part.STORAGE))
-
-    def turn(self) -> None:
-        for _, messages in self.endpoint.receive():
-            self.heard += messages
-        self.endpoint.flush()
-
-    def of(self, kind: Kind) -> list[bytes]:
-        return [body for heard, body in self.heard if heard == kind]
-
-
-class Ring:
-    """Storage and its neighbours; the test runs each turn."""
-
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self.neighbours: list[Neighbour] = []
-        self.index = 0
-        self.quota_bytes: int | None = None
-        self.compaction = ("periodic", "0")
-        self.corrupt_check_ms = 0
-        self.defrag_megabytes = 0
-        self.start_storage()
-        self.consensus = self.neighbour(Address(Part.CONSENSUS))
-        self.watch = self.neighbour(Address(Part.WATCH))
-        self.api = self.neighbour(Address(Part.API))
-        self.until(self.all_have_met)
-        self.start()
-
-    def neighbour(self, address: Address) -> Neighbour:
-        self.neighbours.append(Neighbour(self.directory, address))
-        return self.neighbours[-1]
-
-    def start_storage(self) -> None:
-        settings = SimpleNamespace(
-            election_timeout=1000,
-            api_workers=1,
-            auto_compaction_mode=self.compaction[0],
-            auto_compaction_retention=self.compaction[1],
-            corrupt_check_time=self.corrupt_check_ms,
-            compact_hash_check_time=60_000,
-            warning_apply_duration=10_000,
-            bootstrap_defrag_threshold_megabytes=self.defrag_megabytes,
-            feature_enabled=lambda _name: False,
-        )
-        self.state = State(self.directory / "db", 2, 300_000, time.monotonic(), self.quota_bytes)
-        self.endpoint = Endpoint(self.directory, Address(Part.STORAGE))
-        self.service = Service(self.state, self.endpoint, settings, system.clock, logs.named("storage"))
-
-    def stop_storage(self) -> None:
-        """Stop as in a crash: nothing more is written."""
-        self.service.close()
-        self.endpoint.close()
-        self.state.close()
-
-    def start(self, leader: bool = True) -> None:
-        self.consensus.channel.send(Kind.START, START.pack(CLUSTER_ID, MEMBER_ID, 1, self.index))
-        role = Role(CLUSTER_ID, MEMBER_ID, 5, MEMBER_ID if leader else 33, self.index, leader, False)
-        self.consensus.channel.send(Kind.ROLE, role.pack())
-
-    def all_have_met(self) -> bool:
-        channels = self.endpoint.channels.values()
-        return len(channels) == 3 and all(each.opened for each in channels) and all(n.hellos for n in self.neighbours)
-
-    @property
-    def origin(self) -> Origin:
-        return Origin(MEMBER_ID, self.api.endpoint.incarnation, 0)
-
-    def entry(self, *commands: bytes, number: int = 0, origin: Origin | None = None, index: int | None = None) -> None:
-        self.index = self.index + 1 if index is None else index
-        payload = pack_chunk(origin or self.origin, number, list(commands))
-        self.consensus.channel.send(Kind.ENTRY, ENTRY.pack(self.index, 5, EntryKind.BATCH), payload)
-
-    def read(self, *commands: bytes, number: int = 0, kind: Kind = Kind.READ) -> None:
-        sender = self.consensus if kind is Kind.READ else self.api
-        sender.channel.send(kind, pack_chunk(self.origin, number, list(commands)))
-
-    def until(self, condition: Callable[[], Any], seconds: float = 10.0) -> None:
-        deadline = time.monotonic() + seconds
-        while not condition():
-            deadlines.check(deadline)
-            for each in self.neighbours:
-                each.turn()
-            self.service.turn(1)
-
-    def results(self, count: int = 1) -> list[tuple[int, int, int, list[tuple[int, bytes]]]]:
-        """The next `count` RESULTS messages."""
-        self.until(lambda: len(self.api.of(Kind.RESULTS)) >= count)
-        heard = [unpack_results(body) for body in self.api.of(Kind.RESULTS)]
-        self.api.heard = []
-        return heard
-
-    def close(self) -> None:
-        self.stop_storage()
-        for each in self.neighbours:
-            each.endpoint.close()
-
-
-@pytest.fixture
-def ring() -> Iterator[Ring]:
-    directory = Path(tempfile.mkdtemp())
-    made = Ring(directory)
-    try:
-        yield made
-    finally:
-        made.close()
-        shutil.rmtree(directory)
-
-
-def put(key: bytes, value: bytes = b"v") -> bytes:
-    return pack_command(Op.PUT, rpc_pb2.PutRequest(key=key, value=value).SerializeToString())
-
-
-def get(key: bytes, range_end: bytes = b"") -> bytes:
-    return pack_command(Op.RANGE, rpc_pb2.RangeRequest(key=key, range_end=range_end).SerializeToString())
+from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Ring, get, put
 
 
 def test_a_put_is_answered_to_its_worker_and_published_to_watch(ring: Ring) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from quorate.wire import express, sockets, system
 from quorate.wire.messages import Kind
-from tests.wire.test_sockets import API, STORAGE, Side, until
+from tests.wire.sides import API, STORAGE, Side, until
 
 ALWAYS = 1 << 60
 FRAMES = [b"first", bytes(1 << 20), b"last"]  # the second is written in parts

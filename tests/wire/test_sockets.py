@@ -12,10 +12,8 @@ import zmq
 from harness import deadlines
 from quorate.wire import express
 from quorate.wire.messages import Kind, Part
-from quorate.wire.sockets import _FRAME, _MAGIC, Address, Channel, Endpoint, Message, express_path, socket_path
-
-API = Address(Part.API, 0)
-STORAGE = Address(Part.STORAGE)
+from quorate.wire.sockets import _FRAME, _MAGIC, Address, Endpoint, express_path, socket_path
+from tests.wire.sides import API, STORAGE, Side, until
 
 
 @pytest.fixture(params=["express lane", "libzmq"], autouse=True)
@@ -25,43 +23,12 @@ def way(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
     return str(request.param)
 
 
-class Side:
-    """One process of a pair, driven by the test."""
-
-    def __init__(self, directory: Path, own: Address, peer: Address, hello: bytes) -> None:
-        self.endpoint = Endpoint(directory, own)
-        self.opened: list[bytes] = []
-        self.received: list[Message] = []
-        self.frames = 0
-        self.endpoint.when_opened(self._when_opened)
-        self.channel = self.endpoint.connect(peer, lambda: hello)
-
-    def _when_opened(self, channel: Channel, hello: bytes) -> None:
-        self.opened.append(hello)
-
-    def turn(self) -> None:
-        for _channel, messages in self.endpoint.receive():
-            self.frames += 1
-            self.received += messages
-        self.endpoint.flush()
-
-
 @pytest.fixture
 def sides(tmp_path: Path) -> Iterator[list[Side]]:
     made = [Side(tmp_path, API, STORAGE, b"api"), Side(tmp_path, STORAGE, API, b"storage")]
     yield made
     for side in made:
         side.endpoint.close()
-
-
-def until(condition: object, *sides: Side) -> None:
-    assert callable(condition)
-    deadline = time.monotonic() + 10
-    while not condition():
-        deadlines.check(deadline)
-        for side in sides:
-            side.endpoint.wait(1)
-            side.turn()
 
 
 def test_both_sides_receive_the_greeting_of_the_other(sides: list[Side]) -> None:

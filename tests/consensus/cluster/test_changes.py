@@ -17,7 +17,7 @@ from quorate.testing.ports import free_port
 from quorate.wire import errors, levels
 from quorate.wire.errors import EtcdError
 from quorate.wire.messages import ClusterOp
-from tests.consensus.test_three import Cluster, Node, cluster, run
+from tests.consensus.process_cluster import Cluster, Node, cluster, run
 
 
 async def members(node: Node) -> dict[int, rpc.Member]:

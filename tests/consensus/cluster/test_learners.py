@@ -26,7 +26,7 @@ from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.consensus.start.new_cluster import force_new_cluster
 from quorate.wire.errors import CallFailed
-from tests.consensus.start.test_new_cluster import begin
+from tests.consensus.start.starts import begin
 
 LEARNER = 9
 URLS = ("http://10.0.0.9:2380",)

@@ -11,7 +11,7 @@ import pytest
 from quorate.consensus.log.segments import segment_paths
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.raft.messages import HardState
-from tests.consensus.log.test_wal import create, entries, fill, recover
+from tests.consensus.log.wals import create, entries, fill, recover
 
 BAD_PAGE = 3
 

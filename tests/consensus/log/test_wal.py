@@ -15,21 +15,7 @@ from quorate.consensus.log.space import LogSpace
 from quorate.consensus.log.wal import NoSpace, Wal
 from quorate.consensus.log.wal_format import HEADER_BYTES, DamagedLog
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
-
-SEGMENT_BYTES = 128 * 1024
-BATCH = int(EntryKind.BATCH)
-
-
-def create(directory: Path) -> Wal:
-    return Wal.create(directory, 7, 9, SEGMENT_BYTES, fsync=False)
-
-
-def recover(directory: Path) -> Wal:
-    return Wal.recover(directory, SEGMENT_BYTES, fsync=False, keep_kinds=frozenset({int(EntryKind.CONF)}))
-
-
-def entries(first: int, last: int, term: int = 1, size: int = 20) -> list[Entry]:
-    return [Entry(i, term, BATCH, b"%d/%d:" % (i, term) + b"x" * size) for i in range(first, last + 1)]
+from tests.consensus.log.wals import BATCH, SEGMENT_BYTES, create, entries, fill, recover
 
 
 def content(wal: Wal) -> list[Entry]:
@@ -404,11 +390,6 @@ def test_an_entry_larger_than_a_segment_is_kept(tmp_path: Path) -> None:
 
 def full(*_args: int) -> None:
     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
-
-def fill(wal: Wal) -> None:
-    for index in range(1, 100):
-        wal.append(entries(index, index, size=8000), HardState(1, 9, 0))
 
 
 def test_a_full_disk_rejects_entries_but_not_votes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

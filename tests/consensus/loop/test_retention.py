@@ -15,7 +15,7 @@ from quorate.consensus.members.membership import Membership, Meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import ConfState, HardState
 from quorate.consensus.raft.progress import Progress
-from tests.consensus.log.test_wal import entries
+from tests.consensus.log.wals import entries
 
 SEGMENT_BYTES = 64 * 1024
 CATCHUP_ENTRIES = 20

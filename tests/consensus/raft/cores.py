@@ -6,6 +6,7 @@ import random
 from collections.abc import Sequence
 
 from quorate.consensus.raft.core import RaftCore
+from quorate.consensus.raft.log import limit_bytes
 from quorate.consensus.raft.messages import (
     ConfState,
     Entry,
@@ -80,3 +81,22 @@ def make_leader(terms: Sequence[int] = (), **options: int) -> RaftCore:
     settle(core)
     assert core.role is Role.LEADER
     return core
+
+
+class ListStorage:
+    """A log on disk whose entries up to `base` were dropped."""
+
+    def __init__(self, entries: list[Entry], base: int = 0):
+        self.all = entries
+        self.base = base
+
+    def first_index(self) -> int:
+        return self.base + 1
+
+    def term(self, index: int) -> int:
+        assert index >= self.base
+        return self.all[index - 1].term if index else 0
+
+    def entries(self, first: int, end: int, bytes_max: int) -> list[Entry]:
+        assert first > self.base
+        return limit_bytes(self.all[first - 1 : end - 1], bytes_max)

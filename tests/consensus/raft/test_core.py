@@ -26,8 +26,16 @@ from quorate.consensus.raft.messages import (
     VoteResp,
 )
 from quorate.consensus.raft.progress import ProgressState
-from tests.consensus.raft.cores import THREE, entries_of, make_core, make_leader, messages_of, reply, settle
-from tests.consensus.raft.test_log import ListStorage
+from tests.consensus.raft.cores import (
+    THREE,
+    ListStorage,
+    entries_of,
+    make_core,
+    make_leader,
+    messages_of,
+    reply,
+    settle,
+)
 
 
 def test_an_index_written_three_times_is_acknowledged_by_the_last_write() -> None:

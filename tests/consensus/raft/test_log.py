@@ -5,31 +5,13 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.raft.log import RaftLog, limit_bytes
+from quorate.consensus.raft.log import RaftLog
 from quorate.consensus.raft.messages import Entry, EntryKind
+from tests.consensus.raft.cores import ListStorage
 
 
 def make_entries(terms: list[int], first: int = 1) -> list[Entry]:
     return [Entry(first + position, term, EntryKind.BATCH, b"%d" % term) for position, term in enumerate(terms)]
-
-
-class ListStorage:
-    """A log on disk whose entries up to `base` were dropped."""
-
-    def __init__(self, entries: list[Entry], base: int = 0):
-        self.all = entries
-        self.base = base
-
-    def first_index(self) -> int:
-        return self.base + 1
-
-    def term(self, index: int) -> int:
-        assert index >= self.base
-        return self.all[index - 1].term if index else 0
-
-    def entries(self, first: int, end: int, bytes_max: int) -> list[Entry]:
-        assert first > self.base
-        return limit_bytes(self.all[first - 1 : end - 1], bytes_max)
 
 
 TERMS = st.lists(st.integers(1, 5), min_size=1, max_size=12).map(sorted)

@@ -18,15 +18,11 @@ from quorate.consensus.start.bootstrap import Start
 from quorate.consensus.start.member_list import ANSWER_S, FIRST_ANSWER_S, PATIENCE_S, FetchMembers, Known, Patience
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
+from tests.consensus.start.starts import SEGMENT_BYTES, nobody
 
-SEGMENT_BYTES = 128 * 1024
 URL_A, URL_B, URL_C = (f"http://127.0.0.{i}:2380" for i in (1, 2, 3))
 BOTH = f"a={URL_A},b={URL_B}"
 TOKEN = "etcd-cluster"  # the default of --initial-cluster-token
-
-
-def nobody(_url: str, _timeout: float) -> Known:
-    raise OSError("nobody there")
 
 
 def answering(cluster: int, members: list[Member]) -> FetchMembers:

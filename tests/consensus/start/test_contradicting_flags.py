@@ -16,8 +16,8 @@ from quorate.ctl import quorateutl
 from quorate.node.launcher.preparation import prepare_data_directory
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from tests.consensus.start.test_bootstrap import SEGMENT_BYTES, nobody
-from tests.storage.backup.test_etcd_file import written
+from tests.consensus.start.starts import SEGMENT_BYTES, nobody
+from tests.storage.backup.files import written
 from tests.storage.member import Member
 
 URLS = {"default": "http://localhost:2380", **{name: f"http://127.0.0.{i}:2380" for i, name in enumerate("abc", 2)}}

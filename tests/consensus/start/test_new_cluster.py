@@ -9,32 +9,9 @@ import pytest
 from quorate.consensus.members.membership import known_membership
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
-from quorate.consensus.start import bootstrap
-from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.member_list import Known
 from quorate.consensus.start.new_cluster import force_new_cluster
 from quorate.node.process.lifecycle import OperatorError
-from quorate.node.settings.config import Config
-
-URLS = [f"http://127.0.0.{number}:2380" for number in (1, 2, 3)]
-SEGMENT_BYTES = 128 * 1024
-
-
-def nobody(_url: str, _timeout: float) -> Known:
-    raise OSError("nobody there")
-
-
-def begin(tmp_path: Path) -> Start:
-    members = ",".join(f"{name}={url}" for name, url in zip("abc", URLS, strict=True))
-    config = Config(
-        name="a",
-        data_dir=str(tmp_path / "data"),
-        run_dir=str(tmp_path),
-        unsafe_no_fsync=True,
-        initial_cluster=members,
-        initial_advertise_peer_urls=URLS[:1],
-    )
-    return bootstrap.start(config, nobody, SEGMENT_BYTES)
+from tests.consensus.start.starts import begin
 
 
 def test_a_member_that_continues_alone_keeps_its_ids_and_its_log(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import Need
 from quorate.wire.messages import Op
-from tests.storage.machine.test_judge import Guarded
+from tests.storage.guarded import Guarded
 
 ALICES_LEASE, ROOTS_LEASE = 5, 6
 ALARM = rpc_pb2.AlarmRequest

@@ -1,55 +1,16 @@
 """The process that sends a backup: complete and consistent during writes, and ended when its client is gone."""
 
-import random
 import socket
 import threading
-from collections.abc import Iterator
-from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
 from harness.deadlines import wait_until
-from harness.nodes import servers
 from quorate.ctl.files import etcd_file
 from quorate.storage.backup import sender
-from quorate.wire.backups import DIGEST_BYTES, SIZE
+from tests.storage.backup.files import KEYS, VALUE, content_of, received
 from tests.storage.member import Member
-
-VALUE = random.Random(0).randbytes(50_000)
-KEYS = 200
-
-
-@pytest.fixture
-def member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
-    monkeypatch.setenv("PYTHONPATH", servers.quorate().environment["PYTHONPATH"])
-    made = Member(tmp_path / "db")
-    for number in range(KEYS):
-        made.put(b"k%03d" % number, VALUE)
-    made.state.commit()
-    yield made
-    made.close()
-
-
-@pytest.fixture
-def listener(tmp_path: Path) -> Iterator[socket.socket]:
-    with socket.socket(socket.AF_UNIX) as one:
-        one.bind(str(tmp_path / "s"))
-        one.listen(1)
-        yield one
-
-
-def received(stream: socket.socket) -> bytes:
-    with stream.makefile("rb") as file:
-        return file.read()
-
-
-def content_of(stream: bytes) -> bytes:
-    """The received file, after a check that it is complete."""
-    (size,) = SIZE.unpack(stream[: SIZE.size])
-    content, digest = stream[SIZE.size : -DIGEST_BYTES], stream[-DIGEST_BYTES:]
-    assert (size, sha256(content).digest()) == (len(content), digest)
-    return content
 
 
 @pytest.mark.parametrize("wal_bytes_max", [sender.WAL_BYTES_MAX, 0], ids=["read as it is sent", "read ahead"])

@@ -15,14 +15,13 @@ from quorate.storage.backup import etcd_file, restoration, sender
 from quorate.storage.db import schema
 from quorate.storage.db.records import frame_bytes, varint
 from quorate.wire.messages import Op
-from tests.storage.backup.test_backup import KEYS, content_of, listener, member, received  # noqa: F401 - fixtures
-from tests.storage.backup.test_etcd_file import written
+from tests.storage.backup.files import KEYS, content_of, received, written
 from tests.storage.member import Member
 
 EDGES = [(1 << 7 * count) + step for count in range(1, 5) for step in (-1, 0)]  # where a length gets another byte
 
 
-def test_a_stalled_backup_releases_the_wal(member, listener, tmp_path, monkeypatch) -> None:  # noqa: F811
+def test_a_stalled_backup_releases_the_wal(member, listener, tmp_path, monkeypatch) -> None:
     wal_bytes = schema.wal_of(member.path).stat().st_size
     monkeypatch.setenv(sender.WAL_VARIABLE, str(wal_bytes))
     sender.begin(member.path, listener.getsockname(), b"", pytest.fail)

@@ -8,20 +8,12 @@ import pytest
 from quorate.ctl.files import etcd_file as reader
 from quorate.ctl.files.bbolt import BboltFile
 from quorate.proto import auth_pb2, kv_pb2, rpc_pb2
-from quorate.storage.backup.etcd_file import etcd_file
-from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.wire.messages import Op
 from quorate.wire.v2 import Ecode, Method, Request, V2Error, Wait
+from tests.storage.backup.files import written
 from tests.storage.member import Member
-from tests.storage.v2.test_store import NOON_NS, member_of
-
-MEMBERS = rpc_pb2.MemberListResponse(
-    members=[
-        rpc_pb2.Member(ID=0xA, name="a", peerURLs=["http://a:2380"], clientURLs=["http://a:2379"]),
-        rpc_pb2.Member(ID=2**64 - 1, peerURLs=["http://b:2380"], isLearner=True),
-    ]
-)
+from tests.storage.v2.members import NOON_NS, member_of
 
 
 @pytest.fixture
@@ -45,16 +37,6 @@ def member(tmp_path: Path) -> Member:
     made.state.alarms.activate(2**64 - 1, rpc_pb2.NOSPACE)
     made.state.commit()
     return made
-
-
-def written(member: Member, path: Path) -> Path:
-    member.state.commit()
-    connection = schema.open_reader(member.path)
-    connection.execute("BEGIN")
-    with path.open("wb") as file:
-        file.writelines(etcd_file(connection, MEMBERS).pages())
-    connection.close()
-    return path
 
 
 def test_the_file_has_the_members_history(member: Member, tmp_path: Path) -> None:

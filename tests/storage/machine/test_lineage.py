@@ -10,7 +10,7 @@ from quorate.storage.machine.lessor import RENEWALS_KEPT
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
 from quorate.wire.messages import START, EntryKind, Kind, Op, chunks_of, commands_of
 from tests.storage.member import Member
-from tests.storage.test_service import CLUSTER_ID, MEMBER_ID, Ring, put, ring  # noqa: F401 - a fixture
+from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Ring, put
 
 
 def test_the_lineage_survives_rewritten_renewals_snapshots_and_defragmentation(tmp_path: Path) -> None:
@@ -36,7 +36,7 @@ def test_the_lineage_survives_rewritten_renewals_snapshots_and_defragmentation(t
     assert Lineage(7, 3, NO_ENTRY) == member.state.lineage.current
 
 
-def restarted(ring: Ring, cluster_id: int) -> None:  # noqa: F811
+def restarted(ring: Ring, cluster_id: int) -> None:
     """Start storage again, with a database that was restored for this cluster."""
     ring.stop_storage()
     restoration.renew(ring.directory / "db", ring.index, 1, cluster_id=cluster_id)
@@ -45,13 +45,13 @@ def restarted(ring: Ring, cluster_id: int) -> None:  # noqa: F811
     ring.until(lambda: ring.all_have_met() and len(ring.consensus.hellos) == 2)
 
 
-def test_the_first_entry_names_the_cluster(ring: Ring) -> None:  # noqa: F811
+def test_the_first_entry_names_the_cluster(ring: Ring) -> None:
     ring.entry(put(b"a"))
     ring.results()
     assert ring.state.lineage.current[:2] == (CLUSTER_ID, 1)
 
 
-def test_a_restored_member_compares_its_keys_with_the_others(ring: Ring) -> None:  # noqa: F811
+def test_a_restored_member_compares_its_keys_with_the_others(ring: Ring) -> None:
     restarted(ring, CLUSTER_ID)
     ring.start(leader=False)
     ring.until(lambda: ring.consensus.of(Kind.PROPOSE))
@@ -59,7 +59,7 @@ def test_a_restored_member_compares_its_keys_with_the_others(ring: Ring) -> None
     assert [op for op, _, _ in commands_of(chunk.commands)] == [Op.CORRUPT_CHECK]
 
 
-def test_storage_applies_nothing_to_the_database_of_another_cluster(ring: Ring) -> None:  # noqa: F811
+def test_storage_applies_nothing_to_the_database_of_another_cluster(ring: Ring) -> None:
     restarted(ring, CLUSTER_ID ^ 1)
     ring.consensus.channel.send(Kind.START, START.pack(CLUSTER_ID, MEMBER_ID, 1, 0))
     ring.entry(put(b"a"))

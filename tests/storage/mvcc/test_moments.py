@@ -18,10 +18,10 @@ from quorate.storage.machine.apply import EXPIRE
 from quorate.storage.mvcc.moments import Moment
 from quorate.wire.identity import Caller
 from quorate.wire.messages import MAIN_SHIFT, STORAGE_WORKER, Op, pack_command, split_stamp, stamp
-from tests.storage.backup.test_etcd_file import written
-from tests.storage.explore.test_questions import ask, grant
+from tests.storage.backup.files import written
+from tests.storage.explore.requests import ask, grant
 from tests.storage.member import Member
-from tests.storage.v2.test_store import member_of
+from tests.storage.v2.members import member_of
 
 NOON = 1_700_000_000
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")

@@ -15,9 +15,8 @@ from quorate.storage.v2.store import FIRST_INDEX, Store
 from quorate.wire.messages import Op
 from quorate.wire.v2 import KEYS, Ecode, Event, Method, Request, V2Error, Wait, unpack_answer
 from tests.storage.member import Member
+from tests.storage.v2.members import NOON_NS, SECOND_NS, member_of
 
-SECOND_NS = 1_000_000_000
-NOON_NS = 1_700_000_000 * SECOND_NS
 NAMES = ("a", "b", "_c")
 STEPS = 400
 
@@ -157,15 +156,6 @@ def random_request(dice: random.Random, now_ns: int, index: int) -> Request:
         recursive=dice.random() < 0.3,
         time_ns=now_ns,
     )
-
-
-def member_of(path: Path) -> Member:
-    """A member of a cluster that may use the v2 API."""
-    member = Member(path)
-    for statement in schema.RAISE:
-        member.state.database.later(statement)
-    member.state.commit()
-    return member
 
 
 def outcome(change: Any) -> int:

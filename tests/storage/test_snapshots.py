@@ -10,9 +10,7 @@ from quorate.storage import snapshots
 from quorate.storage.db import snapshot
 from quorate.storage.db.database import Database
 from quorate.wire.messages import SNAPSHOT_POSITION, Kind
-from tests.storage.test_service import Ring, put, ring
-
-__all__ = ["ring"]
+from tests.storage.ring import Ring, put
 
 
 def test_orders_to_take_and_to_install_a_snapshot_run_in_turn(ring: Ring) -> None:

@@ -1,0 +1,30 @@
+"""Starts of a member on a data directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorate.consensus.start import bootstrap
+from quorate.consensus.start.bootstrap import Start
+from quorate.consensus.start.member_list import Known
+from quorate.node.settings.config import Config
+
+URLS = [f"http://127.0.0.{number}:2380" for number in (1, 2, 3)]
+SEGMENT_BYTES = 128 * 1024
+
+
+def nobody(_url: str, _timeout: float) -> Known:
+    raise OSError("nobody there")
+
+
+def begin(tmp_path: Path) -> Start:
+    members = ",".join(f"{name}={url}" for name, url in zip("abc", URLS, strict=True))
+    config = Config(
+        name="a",
+        data_dir=str(tmp_path / "data"),
+        run_dir=str(tmp_path),
+        unsafe_no_fsync=True,
+        initial_cluster=members,
+        initial_advertise_peer_urls=URLS[:1],
+    )
+    return bootstrap.start(config, nobody, SEGMENT_BYTES)

@@ -1,0 +1,32 @@
+"""Fixtures of several modules in this folder."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from harness.nodes import servers
+from tests.storage.backup.files import KEYS, VALUE
+from tests.storage.member import Member
+
+
+@pytest.fixture
+def member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
+    monkeypatch.setenv("PYTHONPATH", servers.quorate().environment["PYTHONPATH"])
+    made = Member(tmp_path / "db")
+    for number in range(KEYS):
+        made.put(b"k%03d" % number, VALUE)
+    made.state.commit()
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def listener(tmp_path: Path) -> Iterator[socket.socket]:
+    with socket.socket(socket.AF_UNIX) as one:
+        one.bind(str(tmp_path / "s"))
+        one.listen(1)
+        yield one
