@@ -16,7 +16,6 @@ from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
 from quorate.consensus.peers.traffic import RoundTrips
 from quorate.consensus.peers.transport import Peers
 from quorate.consensus.raft.messages import NOBODY
-from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node.tls.expiry import Expiry
 
 
@@ -45,10 +44,6 @@ class Metrics(Collector):
         """The metrics in Prometheus' text format."""
         return generate_latest(self.registry)
 
-    def describe(self) -> list[Metric]:
-        """Describe nothing, because registration must not collect."""
-        return []
-
     def collect(self) -> Iterator[Metric]:
         """Collect all current values."""
         yield from self._server()
@@ -61,60 +56,35 @@ class Metrics(Collector):
 
     def _server(self) -> Iterator[Metric]:
         driver = self._driver
-        core = driver.core
-        own = driver.replica.own
-        prefix = "etcd_server_"
-        yield GaugeMetricFamily(
-            prefix + "has_leader", "Whether or not a leader exists.", value=core.leader_id != NOBODY
-        )
-        yield GaugeMetricFamily(
-            prefix + "is_leader", "Whether or not this member is a leader.", value=core.role is RaftRole.LEADER
-        )
-        yield GaugeMetricFamily(
-            prefix + "is_learner",
-            "Whether or not this member is a learner.",
-            value=own is not None and own.is_learner,
-        )
-        yield CounterMetricFamily(
-            prefix + "leader_changes_seen", "The number of leader changes seen.", value=driver.roles.leader_changes
-        )
-        yield CounterMetricFamily(
-            prefix + "heartbeat_send_failures",
-            "Ticks that came late, so that heartbeats did.",
-            value=driver.slow_ticks,
-        )
-        yield GaugeMetricFamily(
-            prefix + "proposals_committed_total", "The committed log index.", value=core.commit_index
-        )
-        yield GaugeMetricFamily(
-            prefix + "proposals_applied_total", "The applied log index.", value=driver.stream.applied_index
-        )
-        yield GaugeMetricFamily(
-            prefix + "proposals_pending",
-            "Entries and chunks that are not committed yet.",
-            value=core.last_index - core.commit_index + driver.proposals.waiting,
-        )
-        yield CounterMetricFamily(
-            prefix + "proposals_failed", "Chunks of proposals that were refused.", value=driver.proposals.failed
-        )
-        yield CounterMetricFamily(
-            prefix + "read_indexes_failed", "Chunks of reads that were refused.", value=driver.reads.failed
-        )
-        yield CounterMetricFamily(
-            prefix + "slow_read_indexes", "Chunks of reads that were not confirmed in time.", value=driver.reads.late
-        )
-        yield GaugeMetricFamily(
-            prefix + "snapshot_apply_in_progress_total",
-            "Whether storage is taking over an image.",
-            value=driver.stream.is_installing,
-        )
-        yield CounterMetricFamily(
-            prefix + "learner_promote_successes", "Learners promoted.", value=self._member.calls.promotions.succeeded
-        )
+        core, own, stream, reads = driver.core, driver.replica.own, driver.stream, driver.reads
+        promotions = self._member.calls.promotions
+        pending = core.last_index - core.commit_index + driver.proposals.waiting
+        prefix, gauge, counter = "etcd_server_", GaugeMetricFamily, CounterMetricFamily
+        for family, name, text, value in (
+            (gauge, "has_leader", "Whether or not a leader exists.", core.leader_id != NOBODY),
+            (gauge, "is_leader", "Whether or not this member is a leader.", driver.replica.is_leader),
+            (gauge, "is_learner", "Whether or not this member is a learner.", own is not None and own.is_learner),
+            (counter, "leader_changes_seen", "The number of leader changes seen.", driver.roles.leader_changes),
+            (counter, "heartbeat_send_failures", "Ticks that came late, so that heartbeats did.", driver.slow_ticks),
+            (gauge, "proposals_committed_total", "The committed log index.", core.commit_index),
+            (gauge, "proposals_applied_total", "The applied log index.", stream.applied_index),
+            (gauge, "proposals_pending", "Entries and chunks that are not committed yet.", pending),
+            (counter, "proposals_failed", "Chunks of proposals that were refused.", driver.proposals.failed),
+            (counter, "read_indexes_failed", "Chunks of reads that were refused.", reads.failed),
+            (counter, "slow_read_indexes", "Chunks of reads that were not confirmed in time.", reads.late),
+            (
+                gauge,
+                "snapshot_apply_in_progress_total",
+                "Whether storage is taking over an image.",
+                stream.is_installing,
+            ),
+            (counter, "learner_promote_successes", "Learners promoted.", promotions.succeeded),
+        ):
+            yield family(prefix + name, text, value=value)
         refused = GaugeMetricFamily(
             prefix + "learner_promote_failures", "Learners that could not be promoted.", labels=["Reason"]
         )
-        for reason, count in sorted(self._member.calls.promotions.failed.items()):
+        for reason, count in sorted(promotions.failed.items()):
             refused.add_metric([reason], count)
         yield refused
         server_id = GaugeMetricFamily(prefix + "id", "The member id.", labels=["server_id"])

@@ -60,7 +60,6 @@ class Answers:
     """Sends results to the api workers of an endpoint, and to consensus for its own requests."""
 
     def __init__(self, endpoint: Endpoint, readers: Readers, vacuum: Vacuum, v2_waits: Waits[Place]) -> None:
-        self.dropped_results = 0
         self._v2_waits = v2_waits
         self._endpoint = endpoint
         self._readers = readers
@@ -235,10 +234,8 @@ class Answers:
             return
         if channel is None or channel.peer_incarnation != origin.incarnation:
             return  # the worker is gone, and so are its clients
-        if channel.full:
-            self.dropped_results += count
-            return
-        channel.send(Kind.RESULTS, RESULTS.pack(number, origin.incarnation, first, count), *results)
+        if not channel.full:
+            channel.send(Kind.RESULTS, RESULTS.pack(number, origin.incarnation, first, count), *results)
 
 
 def _is_gone(answer: LargeAnswer, channel: Channel | None) -> bool:

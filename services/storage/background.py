@@ -22,13 +22,7 @@ class Background:
     """Chooses the next slice."""
 
     def __init__(
-        self,
-        state: State,
-        commits: Commits,
-        readers: Readers,
-        vacuum: Vacuum,
-        compaction: Compaction,
-        answers: Answers,
+        self, state: State, commits: Commits, readers: Readers, vacuum: Vacuum, compaction: Compaction, answers: Answers
     ) -> None:
         self._received_at = 0.0  # time of the last batch
         self._database = state.database

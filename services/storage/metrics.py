@@ -46,10 +46,6 @@ class Metrics(Collector):
         """Prometheus' text format."""
         return generate_latest(self._registry)
 
-    def describe(self) -> list[Metric]:
-        """Nothing: registering the collector must not collect."""
-        return []
-
     def collect(self) -> Iterator[Metric]:
         """All metrics with their current values."""
         yield CounterMetricFamily(
@@ -130,13 +126,10 @@ class Metrics(Collector):
     def _disk(self) -> Iterator[Metric]:
         prefix = "etcd_disk_"
         database = self._state.store.database
-        yield database.commit_seconds.metric(
-            prefix + "backend_commit_duration_seconds", "A transaction of the database."
-        )
-        yield self._readers.snapshot_seconds.metric(
-            prefix + "backend_snapshot_duration_seconds", "An image of the database."
-        )
-        yield self._vacuum.seconds.metric(
-            prefix + "backend_defrag_duration_seconds", "Giving free space of the database back."
-        )
+        for name, text, durations in (
+            ("commit", "A transaction of the database.", database.commit_seconds),
+            ("snapshot", "An image of the database.", self._readers.snapshot_seconds),
+            ("defrag", "Giving free space of the database back.", self._vacuum.seconds),
+        ):
+            yield durations.metric(f"{prefix}backend_{name}_duration_seconds", text)
         yield GaugeMetricFamily(prefix + "defrag_inflight", "Whether space is given back.", value=self._vacuum.is_due)

@@ -50,13 +50,7 @@ class Proposer:
     """Called in every turn of the loop. Remembers its recent proposals."""
 
     def __init__(
-        self,
-        state: State,
-        compaction: Policy,
-        corruption: Corruption,
-        log: Log,
-        *,
-        checkpoints_leases: bool = False,
+        self, state: State, compaction: Policy, corruption: Corruption, log: Log, *, checkpoints_leases: bool = False
     ) -> None:
         self._reports: list[bytes] = []  # hashes of this member's data, to be proposed
         self.wants_confirmation = False  # leases are overdue: ask a quorum whether this member leads

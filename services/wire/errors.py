@@ -185,10 +185,7 @@ ROLE_NOT_GRANTED = EtcdError(
     38, "ROLE_NOT_GRANTED", "etcdserver: role is not granted to the user", Code.FAILED_PRECONDITION
 )
 PERMISSION_NOT_GRANTED = EtcdError(
-    39,
-    "PERMISSION_NOT_GRANTED",
-    "etcdserver: permission is not granted to the role",
-    Code.FAILED_PRECONDITION,
+    39, "PERMISSION_NOT_GRANTED", "etcdserver: permission is not granted to the role", Code.FAILED_PRECONDITION
 )
 AUTH_NOT_ENABLED = EtcdError(
     40, "AUTH_NOT_ENABLED", "etcdserver: authentication is not enabled", Code.FAILED_PRECONDITION
@@ -231,16 +228,10 @@ BAD_LEADER_TRANSFEREE = EtcdError(
     56, "BAD_LEADER_TRANSFEREE", "etcdserver: bad leader transferee", Code.FAILED_PRECONDITION
 )
 WRONG_DOWNGRADE_VERSION_FORMAT = EtcdError(
-    57,
-    "WRONG_DOWNGRADE_VERSION_FORMAT",
-    "etcdserver: wrong downgrade target version format",
-    Code.INVALID_ARGUMENT,
+    57, "WRONG_DOWNGRADE_VERSION_FORMAT", "etcdserver: wrong downgrade target version format", Code.INVALID_ARGUMENT
 )
 INVALID_DOWNGRADE_TARGET_VERSION = EtcdError(
-    58,
-    "INVALID_DOWNGRADE_TARGET_VERSION",
-    "etcdserver: invalid downgrade target version",
-    Code.INVALID_ARGUMENT,
+    58, "INVALID_DOWNGRADE_TARGET_VERSION", "etcdserver: invalid downgrade target version", Code.INVALID_ARGUMENT
 )
 CLUSTER_VERSION_UNAVAILABLE = EtcdError(
     59,
@@ -249,10 +240,7 @@ CLUSTER_VERSION_UNAVAILABLE = EtcdError(
     Code.FAILED_PRECONDITION,
 )
 DOWNGRADE_IN_PROCESS = EtcdError(
-    60,
-    "DOWNGRADE_IN_PROCESS",
-    "etcdserver: cluster has a downgrade job in progress",
-    Code.FAILED_PRECONDITION,
+    60, "DOWNGRADE_IN_PROCESS", "etcdserver: cluster has a downgrade job in progress", Code.FAILED_PRECONDITION
 )
 NO_INFLIGHT_DOWNGRADE = EtcdError(
     61, "NO_INFLIGHT_DOWNGRADE", "etcdserver: no inflight downgrade job", Code.FAILED_PRECONDITION
@@ -263,18 +251,12 @@ DEADLINE_EXCEEDED = EtcdError(63, "DEADLINE_EXCEEDED", "etcdserver: context dead
 # Errors that etcd's server sends without a mapping, and therefore with the code UNKNOWN.
 REQUEST_CANCELLED = EtcdError(100, "REQUEST_CANCELLED", "etcdserver: request cancelled", Code.UNKNOWN)
 TIMEOUT_LEADER_TRANSFER = EtcdError(
-    101,
-    "TIMEOUT_LEADER_TRANSFER",
-    "etcdserver: request timed out, leader transfer took too long",
-    Code.UNKNOWN,
+    101, "TIMEOUT_LEADER_TRANSFER", "etcdserver: request timed out, leader transfer took too long", Code.UNKNOWN
 )
 UNKNOWN_METHOD = EtcdError(102, "UNKNOWN_METHOD", "etcdserver: unknown method", Code.UNKNOWN)
 NOT_PRIMARY_LESSOR = EtcdError(103, "NOT_PRIMARY_LESSOR", "not a primary lessor", Code.UNKNOWN)
 NO_PASSWORD_USER = EtcdError(
-    104,
-    "NO_PASSWORD_USER",
-    "auth: authentication failed, password was given for no password user",
-    Code.UNKNOWN,
+    104, "NO_PASSWORD_USER", "auth: authentication failed, password was given for no password user", Code.UNKNOWN
 )
 VERIFY_ONLY = EtcdError(105, "VERIFY_ONLY", "auth: token signing attempted with verify-only key", Code.UNKNOWN)
 PASSWORD_TOO_LONG = EtcdError(106, "PASSWORD_TOO_LONG", "bcrypt: password length exceeds 72 bytes", Code.UNKNOWN)
@@ -320,10 +302,7 @@ UNKNOWN_ALARM = EtcdError(
     Code.INVALID_ARGUMENT,
 )
 TOO_OLD_MEMBER = EtcdError(  # `wire.levels.objection` has the text that names the member
-    140,
-    "TOO_OLD_MEMBER",
-    "quorate: a member is too old for this call: upgrade all members",
-    Code.FAILED_PRECONDITION,
+    140, "TOO_OLD_MEMBER", "quorate: a member is too old for this call: upgrade all members", Code.FAILED_PRECONDITION
 )
 
 CATALOGUE: Final = {

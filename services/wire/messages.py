@@ -40,7 +40,7 @@ worker sent during one turn of its loop. An entry of the Raft log is a row of ch
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from enum import IntEnum, unique
 from struct import Struct
 from struct import error as StructError  # noqa: N812 - it is one
@@ -377,17 +377,7 @@ class Role:
     level: int = 0  # of the cluster: features that may be used (wire.levels)
 
     def pack(self) -> bytes:
-        return ROLE.pack(
-            self.cluster_id,
-            self.member_id,
-            self.term,
-            self.leader_id,
-            self.commit_index,
-            self.is_leader,
-            self.is_learner,
-            self.is_published,
-            self.level,
-        )
+        return ROLE.pack(*astuple(self))
 
     @classmethod
     def unpack(cls, body: bytes) -> Role:
@@ -420,8 +410,3 @@ EVENTS: Final = Struct("<QQI")  # store revision before, store revision after, e
 EVENT: Final = Struct("<QIIIB")
 # An event is followed by the mvccpb.KeyValue (of a tombstone: key and mod_revision) and, if WATCH_NEEDS requested it,
 # the KeyValue before the change.
-
-
-def pack_event(record: int, key_value: bytes, key_start: int, key_length: int, previous: bytes) -> bytes:
-    """Pack one change. `key_start` is 2 for keys below 128 bytes, as the length before the key is a varint."""
-    return EVENT.pack(record, key_length, len(key_value), len(previous), key_start) + key_value + previous

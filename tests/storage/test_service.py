@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from harness import deadlines
 from quorate.proto import rpc_pb2
 from quorate.storage import answers, background
 from quorate.storage.db import scrub
@@ -27,6 +28,7 @@ from quorate.wire.messages import (
     Kind,
     Op,
     Origin,
+    Part,
     Role,
     chunks_of,
     commands_of,
@@ -34,6 +36,7 @@ from quorate.wire.messages import (
     pack_command,
     unpack_results,
 )
+from quorate.wire.sockets import Address
 from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Ring, get, put
 
 

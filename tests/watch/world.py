@@ -18,7 +18,7 @@ from quorate.proto import kv_pb2, rpc_pb2
 from quorate.watch.broadcaster import Hub
 from quorate.watch.groups import Worker
 from quorate.watch.service import perform
-from quorate.wire.messages import EVENTS, pack_event, record_id
+from quorate.wire.messages import EVENT, EVENTS, record_id
 from quorate.wire.watching import (
     WATCH_NEEDS,
     HistoryRead,
@@ -96,7 +96,7 @@ class Store:
         key_value = event.kv.SerializeToString()
         record = record_id(change.revision, change.sub, event.type == kv_pb2.Event.DELETE)
         before = event.prev_kv.SerializeToString() if previous and event.HasField("prev_kv") else b""
-        return pack_event(record, key_value, 2, len(event.kv.key), before)
+        return EVENT.pack(record, len(event.kv.key), len(key_value), len(before), 2) + key_value + before
 
     def events(self, before: int, after: int, previous: bool) -> bytes:
         changes = self.changes(before + 1, after)

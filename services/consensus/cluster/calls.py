@@ -84,13 +84,7 @@ class Calls:
     """Answers CLUSTER_CALLs of the api workers, and calls forwarded by other members."""
 
     def __init__(
-        self,
-        replica: Replica,
-        rules: Rules,
-        gate: Gate,
-        reads: Reads,
-        direct_reads: DirectReads,
-        reports: Reports,
+        self, replica: Replica, rules: Rules, gate: Gate, reads: Reads, direct_reads: DirectReads, reports: Reports
     ) -> None:
         self.promotions = Promotions()
         self._replica = replica

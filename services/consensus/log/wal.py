@@ -87,12 +87,7 @@ class Wal:
 
     @classmethod
     def create(
-        cls,
-        directory: Path,
-        cluster_id: int,
-        member_id: int,
-        segment_bytes: int = SEGMENT_BYTES,
-        fsync: bool = True,
+        cls, directory: Path, cluster_id: int, member_id: int, segment_bytes: int = SEGMENT_BYTES, fsync: bool = True
     ) -> Wal:
         """Create an empty log in an existing directory without one."""
         lock = lock_directory(directory)

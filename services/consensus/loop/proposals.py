@@ -82,8 +82,6 @@ class Proposals:
     def __init__(self, timeout_s: float, first_ref: int, propose: Propose) -> None:
         """References start at `first_ref`, because a refusal may arrive after a restart of this member."""
         self.failed = 0  # chunks refused or timed out
-        self.proposed = 0  # entries
-        self.repeated = 0  # entries that were lost with their leader
         self._timeout_s = timeout_s
         self._propose = propose
         self._arrivals = 0
@@ -170,7 +168,6 @@ class Proposals:
             elif last.index > self._settled:
                 for entry in committed:
                     while self._is_after(entry.term):
-                        self.repeated += 1
                         self._hold(self._withdraw(next(iter(self._sent))))
                     header = entry.payload[: CHUNK.size]
                     if header in self._sent:
@@ -256,7 +253,6 @@ class Proposals:
         refusal = self._propose(payload, self._ref)
         if refusal is not None:
             return refusal
-        self.proposed += 1
         if is_sole_voter:
             self._final_order = chunks[-1].order
             return None

@@ -234,7 +234,6 @@ class Stream:
         connection.setblocking(False)
         self.sent_bytes = 0
         self.received_bytes = 0
-        self.dropped_frames = 0
         self.decoder = decoder
         self._loop = loop
         self._connection = connection
@@ -261,7 +260,6 @@ class Stream:
     def send(self, frame: bytes) -> bool:
         """Queue `frame` for the next flush; False if it was dropped."""
         if self._queued_bytes and self._queued_bytes + len(self._blocked) + len(frame) > self._buffer_bytes_max:
-            self.dropped_frames += 1
             return False
         self._queue.append(frame)
         self._queued_bytes += len(frame)

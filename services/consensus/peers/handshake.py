@@ -188,11 +188,7 @@ def answer(request: Request, membership: Membership, has_leader: bool, seen_inde
         headers += [f"{MEMBERSHIP_INDEX}: {seen_index}"]
     elif request.path == "/version":
         version = membership.cluster_version
-        content = {
-            "etcdserver": ETCD_VERSION,
-            "etcdcluster": version or "not_decided",
-            "storage": version or "unknown",
-        }
+        content = {"etcdserver": ETCD_VERSION, "etcdcluster": version or "not_decided", "storage": version or "unknown"}
     else:
         content = {"health": "true" if has_leader else "false", "reason": "" if has_leader else "RAFT NO LEADER"}
         if not has_leader:

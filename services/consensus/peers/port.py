@@ -169,11 +169,7 @@ class ClientCalls:
 
     def _serve(self, connection: socket.socket) -> None:
         try:
-            with (
-                contextlib.suppress(OSError),
-                connection,
-                socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as worker,
-            ):
+            with contextlib.suppress(OSError), connection, socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as worker:
                 worker.connect(self._path)
                 worker.sendall(PREFACE)
                 join(connection, worker)

@@ -26,21 +26,9 @@ from typing import Final, Protocol
 
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import snapshot_transfer
-from quorate.consensus.peers.connections import (
-    Contexts,
-    Refused,
-    Stream,
-    VerifyPeer,
-    dial,
-    tune,
-)
+from quorate.consensus.peers.connections import Contexts, Refused, Stream, VerifyPeer, dial, tune
 from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
-from quorate.consensus.peers.handshake import (
-    BULK,
-    URGENT,
-    BadRequest,
-    Hello,
-)
+from quorate.consensus.peers.handshake import BULK, URGENT, BadRequest, Hello
 from quorate.consensus.peers.snapshot_transfer import Snapshot
 from quorate.consensus.raft.messages import Append, Forward
 from quorate.node import logs
@@ -109,10 +97,7 @@ class Peer:
     id: int
     urls: tuple[str, ...]
     links: dict[str, Link] = field(
-        default_factory=lambda: {
-            URGENT: Link(URGENT, URGENT_BUFFER_BYTES_MAX),
-            BULK: Link(BULK, BULK_BUFFER_BYTES_MAX),
-        }
+        default_factory=lambda: {URGENT: Link(URGENT, URGENT_BUFFER_BYTES_MAX), BULK: Link(BULK, BULK_BUFFER_BYTES_MAX)}
     )
     next_url: int = 0
     complaints: set[str] = field(default_factory=set)  # logged connection errors since the last success

@@ -36,11 +36,7 @@ def decode(payload: bytes) -> tuple[ConfState, bytes]:
     if len(payload) < end:
         raise ValueError("configuration entry is cut short")
     ids = struct.unpack_from(f"<{count}Q", payload, _HEADER.size)
-    conf = ConfState(
-        voters=ids[:voters],
-        outgoing=ids[voters : voters + outgoing],
-        learners=ids[voters + outgoing :],
-    )
+    conf = ConfState(voters=ids[:voters], outgoing=ids[voters : voters + outgoing], learners=ids[voters + outgoing :])
     return conf, bytes(payload[end:])
 
 

@@ -90,13 +90,7 @@ class State:
     )
 
     def __init__(
-        self,
-        config: RaftConfig,
-        hard_state: HardState,
-        log: RaftLog,
-        conf: ConfState,
-        applied: int,
-        dice: Dice,
+        self, config: RaftConfig, hard_state: HardState, log: RaftLog, conf: ConfState, applied: int, dice: Dice
     ):
         self.config = config
         self.id = config.id

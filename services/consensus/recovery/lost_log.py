@@ -85,8 +85,7 @@ def heal(config: Config, damage: DamagedLog, hooks: Hooks, segment_bytes: int) -
     hooks.on_wait(claim)
     grant = _wait_for_grant(claim, urls, hooks)
     meta = Meta(
-        grant.member_id,
-        Membership(grant.cluster_id, 0, ConfState(), {member.id: member for member in grant.members}),
+        grant.member_id, Membership(grant.cluster_id, 0, ConfState(), {member.id: member for member in grant.members})
     )
     votes = grant.votes or (directory / MARK).exists()
     write_durably(directory / MARK, json.dumps({"damage": str(damage), "votes": votes}).encode())

@@ -195,12 +195,7 @@ class Replacing:
                 done.set_result((HTTPStatus.SERVICE_UNAVAILABLE, f"{outcome.text}\n".encode()))
                 return
             members = [member.as_json() for member in replica.membership.ordered()]
-            fields = {
-                "cluster": membership.cluster_id,
-                "id": fresh,
-                "votes": votes,
-                "members": members,
-            }
+            fields = {"cluster": membership.cluster_id, "id": fresh, "votes": votes, "members": members}
             done.set_result((HTTPStatus.OK, json.dumps(fields).encode()))
 
         def check(now: Membership) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable, Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -56,8 +57,7 @@ def write(
     path: Path, records: Iterable[Record], leases: Mapping[int, TimeToLive], users: Users, revisions: Revisions
 ) -> None:
     """Write everything to a new database. `leases` maps ids to times to live."""
-    connection = schema.open_writer(path)
-    try:
+    with closing(schema.open_writer(path)) as connection:
         # Nobody else reads the file, and the caller syncs it or deletes it. So there is no journal, and pages
         # leave the memory before the only transaction ends.
         connection.execute("PRAGMA journal_mode = OFF")
@@ -79,8 +79,6 @@ def write(
         )
         schema.seal(connection)
         connection.execute("COMMIT")
-    finally:
-        connection.close()
 
 
 def _write_history(

@@ -35,16 +35,9 @@ def buckets(connection: sqlite3.Connection) -> list[Bucket]:
 
 def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Write the content of the bucket to a database without moments. struct.error if it is none of ours."""
-    connection = schema.open_writer(path)
-    try:
-        connection.execute("BEGIN IMMEDIATE")
-        for statement in schema.RAISE:
-            connection.execute(statement)
+    with schema.raised(path) as connection:
         for key, packed in content:
             (revision,) = _REVISION.unpack(key)
             unix_s, cause = _MOMENT.unpack_from(packed)
             row = schema.sealed((revision, unix_s, packed[_MOMENT.size :], cause))
             connection.execute("INSERT INTO moment VALUES (?, ?, ?, ?, ?)", row)
-        connection.execute("COMMIT")
-    finally:
-        connection.close()

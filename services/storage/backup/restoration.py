@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -84,11 +85,8 @@ def may_lack_writes(path: Path) -> bool:
 def copy(path: Path, content_bytes: int, target: Path) -> None:
     """Write the database to a new file, from a backup or from a data directory's file and its WAL."""
     if schema.has_wal(path):
-        connection = schema.open_reader(path)
-        try:
+        with closing(schema.open_reader(path)) as connection:
             connection.execute("VACUUM INTO CAST(? AS TEXT)", (bytes(target.absolute()),))
-        finally:
-            connection.close()
     else:
         shutil.copyfile(path, target)
         os.truncate(target, content_bytes)
@@ -107,8 +105,7 @@ class Contents:
 def contents(path: Path) -> Contents:
     """Read the summary of a database or backup. DamagedDatabase if it is not a database of ours or is damaged."""
     schema.check(path)
-    connection = schema.open_reader(path)
-    try:
+    with closing(schema.open_reader(path)) as connection:
         connection.execute("BEGIN")  # a running member may be writing to the file
         _, _, revision, compact_revision, _ = schema.marks(connection)
         revisions = main = 0
@@ -124,8 +121,6 @@ def contents(path: Path) -> Contents:
         (live_keys,) = connection.execute(_LIVE_KEYS).fetchone()
         schema.check_records(connection, revision)
         return Contents(revision, compact_revision, live_keys)
-    finally:
-        connection.close()
 
 
 def hash_of(path: Path, revision: int, compact_revision: int) -> int:
@@ -141,8 +136,7 @@ def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool
     Alarms are deleted: they name members that no longer exist, and all new members start with the same data. Tokens are
     deleted, too. The database names `cluster_id` afterwards, or no cluster if that is 0.
     """
-    connection = schema.open_writer(path)
-    try:
+    with closing(schema.open_writer(path)) as connection:
         connection.execute("PRAGMA synchronous = FULL")
         connection.execute("BEGIN IMMEDIATE")
         connection.execute("DELETE FROM alarm")
@@ -158,6 +152,4 @@ def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool
         schema.marks(connection)
         connection.execute("COMMIT")
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
-    finally:
-        connection.close()
     sync_directory(path.parent)

@@ -24,7 +24,7 @@ import sqlite3
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -425,12 +425,9 @@ def checkpoint(path: Path) -> bool:
 
     DamagedDatabase if SQLite reports more checkpointed frames than the WAL holds, which is a sign of the WAL-reset bug.
     """
-    connection = sqlite3.connect(path.absolute(), isolation_level=None)
-    try:
+    with closing(sqlite3.connect(path.absolute(), isolation_level=None)) as connection:
         connection.execute("PRAGMA synchronous = NORMAL")
         busy, frames, copied = connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
-    finally:
-        connection.close()
     if copied > frames:
         raise schema.DamagedDatabase(
             f"the database {path} is damaged: SQLite took {copied} pages from a WAL of {frames} (its WAL-reset bug)"

@@ -37,6 +37,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -196,12 +197,37 @@ def open_writer(path: Path) -> sqlite3.Connection:
     """
     check_sqlite_version()
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    with _damage_reported(path):
+        connection = sqlite3.connect(
+            path.absolute(), isolation_level=None, check_same_thread=False, cached_statements=128
+        )
+        try:
+            _set_up(connection, path)
+        except BaseException:
+            connection.close()  # close now: later, another file may have this name
+            raise
+    return connection
+
+
+@contextmanager
+def _damage_reported(path: Path) -> Iterator[None]:
     try:
-        return _open_writer(path)
+        yield
     except READING_FAILED as error:
         if not means_damage(error):
             raise
         raise DamagedDatabase(f"the database {path} cannot be used: {error}") from error
+
+
+@contextmanager
+def raised(path: Path) -> Iterator[sqlite3.Connection]:
+    """A transaction on a closed database, which first gets the tables of the newest format."""
+    with closing(open_writer(path)) as connection:
+        connection.execute("BEGIN IMMEDIATE")
+        for statement in RAISE:
+            connection.execute(statement)
+        yield connection
+        connection.execute("COMMIT")
 
 
 def wal_of(path: Path) -> Path:
@@ -254,26 +280,15 @@ def check(path: Path) -> None:
 
     sqlite3.OperationalError if the file cannot be read now.
     """
-    try:
-        connection = open_reader(path)
-        try:
-            check_pages(connection, path)
-        finally:
-            connection.close()
-    except READING_FAILED as error:
-        if not means_damage(error):
-            raise
-        raise DamagedDatabase(f"the database {path} cannot be used: {error}") from error
+    with _damage_reported(path), closing(open_reader(path)) as connection:
+        check_pages(connection, path)
 
 
 def check_ours(path: Path) -> None:
     """DamagedDatabase unless the header names this program and its format version. Reads only the first page."""
     try:
-        connection = open_reader(path)
-        try:
+        with closing(open_reader(path)) as connection:
             _check_ours(connection, path)
-        finally:
-            connection.close()
     except READING_FAILED as error:
         raise DamagedDatabase(f"the database {path} cannot be used: {error}") from error
 
@@ -284,16 +299,6 @@ def check_pages(connection: sqlite3.Connection, path: Path) -> None:
     (finding,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if finding != "ok":
         raise DamagedDatabase(f"the database {path} is damaged: {finding}")
-
-
-def _open_writer(path: Path) -> sqlite3.Connection:
-    connection = sqlite3.connect(path.absolute(), isolation_level=None, check_same_thread=False, cached_statements=128)
-    try:
-        _set_up(connection, path)
-    except BaseException:
-        connection.close()  # close now: later, another file may have this name
-        raise
-    return connection
 
 
 def _set_up(connection: sqlite3.Connection, path: Path) -> None:

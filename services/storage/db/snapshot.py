@@ -16,6 +16,7 @@ from __future__ import annotations
 import os
 import shutil
 import sqlite3
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -107,12 +108,9 @@ def _copy_file(database: Path, target: Path) -> None:
 
 
 def _copy(database: Path, target: Path) -> None:
-    connection = sqlite3.connect(database.absolute(), isolation_level=None)
-    try:
+    with closing(sqlite3.connect(database.absolute(), isolation_level=None)) as connection:
         connection.execute("PRAGMA synchronous = OFF")  # the caller syncs the copy if it keeps it
         connection.execute("VACUUM INTO CAST(? AS TEXT)", (bytes(target.absolute()),))
-    finally:
-        connection.close()
 
 
 class BadSnapshot(Exception):
@@ -160,11 +158,8 @@ def rebuild(database: Path) -> tuple[int, int]:
     """
     schema.check(database)
     before = sum(path.stat().st_size for path in (database, Path(f"{database}-wal")) if path.exists())
-    connection = schema.open_writer(database)
-    try:
+    with closing(schema.open_writer(database)) as connection:
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
-    finally:
-        connection.close()
     draft = database.with_name(DRAFT)
     draft.unlink(missing_ok=True)
     try:
@@ -177,9 +172,6 @@ def rebuild(database: Path) -> tuple[int, int]:
 
 
 def _position_of(path: Path) -> tuple[int, int]:
-    connection = schema.open_reader(path)
-    try:
+    with closing(schema.open_reader(path)) as connection:
         index, term = schema.marks(connection)[:2]
         return index, term
-    finally:
-        connection.close()

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable, Iterator
+from contextlib import closing
 from itertools import islice
 from typing import Final
 
@@ -63,12 +64,9 @@ class History:
             return pack_history_compacted(request.request_id, self._compact_revision)
         if first > self._last:
             return pack_history(request.request_id, self._last, [])
-        connection = schema.open_reader(self._path)
-        try:
+        with closing(schema.open_reader(self._path)) as connection:
             rows, complete = self._rows(connection)
             return pack_history(request.request_id, complete, _events(connection, rows, request, self._kept_from))
-        finally:
-            connection.close()
 
     @property
     def _kept_from(self) -> int:

@@ -9,6 +9,7 @@ remains of the compacted part. Members that compact at different times then diff
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 from struct import Struct
 from typing import Final
@@ -53,8 +54,7 @@ class Hashes:
 def hash_kv(path: Path, compact_revision: int, end: int) -> int:
     """The hash of the records below the id `end`. It reads the whole table, so call it on a separate thread."""
     compacted = compact_revision + 1 << MAIN_SHIFT if compact_revision >= 0 else 0
-    connection = schema.open_reader(path)
-    try:
+    with closing(schema.open_reader(path)) as connection:
         connection.execute("BEGIN")  # both statements must see the same state
         superseded = {record for (record,) in connection.execute(_SUPERSEDED, (end, compacted))}
         crc = int(google_crc32c.extend(0, b"key"))
@@ -62,8 +62,6 @@ def hash_kv(path: Path, compact_revision: int, end: int) -> int:
         while piece := rows.fetchmany(_ROWS_AT_ONCE):
             crc = int(google_crc32c.extend(crc, _hashed(piece, superseded, compacted)))
         return crc
-    finally:
-        connection.close()
 
 
 def _hashed(rows: list[tuple[int, bytes, bytes]], superseded: set[int], compacted: int) -> bytes:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from heapq import merge
 from itertools import chain, islice
 from typing import Final, Protocol
@@ -126,8 +127,7 @@ class Scan:
 
     def read(self) -> Body:
         """The answer. Runs on a reader thread once all keys were collected and their records committed."""
-        connection = schema.open_reader(self._store.database.path, is_mapped=True)
-        try:
+        with closing(schema.open_reader(self._store.database.path, is_mapped=True)) as connection:
             records = self._walked(connection)
 
             def fetch(wanted: list[int]) -> list[bytes]:
@@ -136,8 +136,6 @@ class Scan:
                 return list(map(b"".join, pieces)) if self._joins_blobs else list(chain.from_iterable(pieces))
 
             return self._respond(records, fetch)
-        finally:
-            connection.close()
 
     @property
     def can_flow(self) -> bool:
@@ -151,8 +149,7 @@ class Scan:
 
     def read_stretch(self, flow: Flow, wake: Callable[[], None]) -> None:
         """Like `read`, but add the next STRETCH_BYTES of the answer to `flow`, and call `wake` after each piece."""
-        connection = schema.open_reader(self._store.database.path, is_mapped=True)
-        try:
+        with closing(schema.open_reader(self._store.database.path, is_mapped=True)) as connection:
             if not flow.size:
                 records = self._walked(connection)
                 count = self._count if self._count or self._wanted else len(records)
@@ -168,8 +165,6 @@ class Scan:
                 wake()
             flow.add(self._ending)
             flow.is_complete = True
-        finally:
-            connection.close()
 
     def _walked(self, connection: sqlite3.Connection) -> list[int]:
         """The collected records as they were at the revision of the request."""
@@ -202,13 +197,7 @@ def _pieces(connection: sqlite3.Connection, records: list[int], start: int = 0) 
 class KeyScan(Scan):
     """A large range without values at the current revision. The index holds most of the answer or all of it."""
 
-    def __init__(
-        self,
-        store: Store,
-        request: rpc_pb2.RangeRequest,
-        revision: int,
-        header: bytes,
-    ) -> None:
+    def __init__(self, store: Store, request: rpc_pb2.RangeRequest, revision: int, header: bytes) -> None:
         super().__init__(store, request, revision, header)
         self._list = KeyList(store)
 
@@ -236,13 +225,10 @@ class KeyScan(Scan):
     def read(self) -> Body:
         records = self._list.missing
         if records:
-            connection = schema.open_reader(self._store.database.path, is_mapped=True)
-            try:
+            with closing(schema.open_reader(self._store.database.path, is_mapped=True)) as connection:
                 for position, key in self._walks:
                     records[position] = walk_back(connection, key, records[position], self._bound)
                 self._list.fill(_alive(connection, records))
-            finally:
-                connection.close()
         return [self.header, *self._list.pack(), integer_field(ranges.COUNT_TAG, self._count)]
 
     def remember(self) -> None:

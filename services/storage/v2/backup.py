@@ -50,11 +50,7 @@ def _content(connection: sqlite3.Connection) -> Iterator[tuple[bytes, bytes]]:
 
 def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Write the content of the bucket to a database without v2 keys. struct.error if it is none of ours."""
-    connection = schema.open_writer(path)
-    try:
-        connection.execute("BEGIN IMMEDIATE")
-        for statement in schema.RAISE:
-            connection.execute(statement)
+    with schema.raised(path) as connection:
         for key, packed in content:
             (number,) = _NUMBER.unpack(key)
             if number == ROOT:
@@ -67,6 +63,3 @@ def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
             name, value = packed[_NODE.size : value_at], None if is_dir else packed[value_at:]
             row = schema.sealed((number, parent, name, created, modified, expires_ns, value))
             connection.execute("INSERT INTO v2_node VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
-        connection.execute("COMMIT")
-    finally:
-        connection.close()
