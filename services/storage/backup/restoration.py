@@ -15,7 +15,7 @@ import shutil
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import google_crc32c
 
@@ -121,6 +121,30 @@ def contents(path: Path) -> Contents:
         (live_keys,) = connection.execute(_LIVE_KEYS).fetchone()
         schema.check_records(connection, revision)
         return Contents(revision, compact_revision, live_keys)
+
+
+class TableSize(NamedTuple):
+    """The size of a table. `bytes` counts the content of its texts and blobs, without SQLite's own bytes."""
+
+    name: str
+    rows: int
+    bytes: int
+
+
+def table_sizes(path: Path) -> list[TableSize]:
+    """All tables of a database, by name. DamagedDatabase if it is not a database of ours."""
+    import sqlite_utils  # 12 MB, which a node never needs
+
+    schema.check_ours(path)
+    with closing(schema.open_reader(path)) as connection:
+        database = sqlite_utils.Database(connection, execute_plugins=False)
+        connection.execute("BEGIN")  # a running member may be writing to the file
+        sizes = []
+        for table in database.tables:
+            lengths = [f"total(length(CAST({one.name} AS BLOB)))" for one in table.columns if one.type != "INTEGER"]
+            (row,) = table.rows_where(select=f"count(*) AS count, {' + '.join(lengths) or 0} AS content")
+            sizes.append(TableSize(table.name, row["count"], int(row["content"])))
+        return sorted(sizes)
 
 
 def hash_of(path: Path, revision: int, compact_revision: int) -> int:

@@ -331,18 +331,17 @@ def _set_up(connection: sqlite3.Connection, path: Path) -> None:
 
 
 def _create(connection: sqlite3.Connection) -> None:
-    import sqlite_utils  # only a new database needs it, and the import slows a start
-
-    database = sqlite_utils.Database(connection)
-    with database.conn:
-        database.execute("BEGIN")
+    """Create the tables by SQL of ours. Every release compares this text (`_check_ours`), and takes another wording,
+    such as that of sqlite-utils, or a table of migrations for damage.
+    """
+    connection.execute("BEGIN")
+    with connection:
         for statement in TABLES:
-            database.execute(statement)
-        database.execute("INSERT INTO state (id, crc) VALUES (0, 0)")
+            connection.execute(statement)
+        connection.execute("INSERT INTO state (id, crc) VALUES (0, 0)")
         seal(connection)
-        database.execute(f"PRAGMA application_id = {APPLICATION_ID}")
-        database.execute(f"PRAGMA user_version = {VERSION}")
-        database.execute("COMMIT")
+        connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
+        connection.execute(f"PRAGMA user_version = {VERSION}")
 
 
 MARKS: Final = ("applied_index", "applied_term", "revision", "scheduled_compact_revision", "finished_compact_revision")
