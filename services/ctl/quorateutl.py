@@ -6,7 +6,7 @@ import click
 
 from quorate.ctl.commands import FileGroup
 from quorate.ctl.completion import offline_completion
-from quorate.ctl.files.backup import hashkv, snapshot, version
+from quorate.ctl.files.backup import hashkv, snapshot, tables, version
 from quorate.ctl.files.certificates import cert
 from quorate.ctl.files.offline import defrag, migrate
 from quorate.ctl.importer.command import import_command
@@ -25,7 +25,7 @@ def help_command(words: tuple[str, ...]) -> None:
     click.echo(help_of(words))
 
 
-for command in (cert, offline_completion, defrag, hashkv, import_command, migrate, snapshot, version):
+for command in (cert, offline_completion, defrag, hashkv, import_command, migrate, snapshot, tables, version):
     main.add_command(command)
 
 if __name__ == "__main__":

@@ -213,6 +213,22 @@ def hashkv(file: Path, write_out: str, *, rev: int) -> None:
     show(write_out, ("hash", "hash revision", "compact revision"), row, fields, names)
 
 
+@click.command(cls=FileCommand, name="tables", short_help="Show the tables of a member's database.")
+@file_command
+def tables(file: Path, write_out: str) -> None:
+    """Show each table of a member's database, with its number of rows and the size of their content."""
+    file = _checked(file)
+    if etcd_file.is_etcd_file(file):
+        raise click.ClickException("this file has etcd's format and no tables: use `quorateutl snapshot status`")
+    sizes = restoration.table_sizes(file)
+    rows = [(size.name, str(size.rows), go_text.human_bytes(size.bytes)) for size in sizes]
+    if write_out == "table":
+        box(("table", "rows", "size"), rows)
+        return
+    for size, row in zip(sizes, rows, strict=True):
+        show(write_out, (), row, size._asdict(), ("Name", "Rows", "Bytes"))
+
+
 @click.command(cls=FileCommand, name="version")
 def version() -> None:
     """Show the version of this program."""
