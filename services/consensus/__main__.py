@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
-from quorate.consensus.cluster.handover import hand_over, successor
+from quorate.consensus.cluster.handover import successor, transfer_leadership
 from quorate.consensus.log.wal import SEGMENT_BYTES, NoSpace
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver
@@ -196,7 +196,7 @@ async def ended(driver: Driver, stop: asyncio.Event, removed: asyncio.Event) -> 
 async def resign(driver: Driver) -> None:
     """If this member leads, transfer the leadership to another voter. Wait at most two election timeouts for it."""
     core = driver.core
-    if not hand_over(driver.replica, successor(driver.replica)):
+    if not transfer_leadership(driver.replica, successor(driver.replica)):
         return
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(2 * driver.times.election_s):

@@ -16,7 +16,7 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.wrappers_pb2 import StringValue
 
 from quorate.consensus.cluster.attributes import Gate
-from quorate.consensus.cluster.handover import hand_over
+from quorate.consensus.cluster.handover import transfer_leadership
 from quorate.consensus.loop.reads import DirectReads, Reads
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members import membership as format_of
@@ -271,7 +271,7 @@ class Calls:
         member = replica.membership.members.get(target)
         if member is None or member.is_learner:
             raise CallFailed(errors.BAD_LEADER_TRANSFEREE)
-        if target != replica.id and not hand_over(replica, target):
+        if target != replica.id and not transfer_leadership(replica, target):
             raise CallFailed(errors.BAD_LEADER_TRANSFEREE)
 
         def moved() -> bool:

@@ -163,7 +163,7 @@ def successor(replica: Replica, tried: frozenset[int] = frozenset(), among: Sequ
     return min(candidates)[-1] if candidates else NOBODY
 
 
-def hand_over(replica: Replica, to_id: int) -> bool:
+def transfer_leadership(replica: Replica, to_id: int) -> bool:
     """Begin a leader transfer. It has succeeded or failed after an election timeout."""
     if not replica.is_leader or to_id == NOBODY or replica.core.transfer_leader(to_id) is not None:
         return False
@@ -223,7 +223,7 @@ class Resignation:
                 member_id for member_id in others if member_id not in self._conditions
             ]  # older versions do not answer
         chosen = successor(replica, frozenset(self._tried), better)
-        if hand_over(replica, chosen):
+        if transfer_leadership(replica, chosen):
             reason = complaint.value
             log.warn("handing over, as this member is not fit to lead", reason=reason, transferee=f"{chosen:x}")
             self._tried.add(chosen)

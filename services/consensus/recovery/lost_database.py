@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.consensus.cluster.calls import INDEX_BYTES
-from quorate.consensus.cluster.handover import hand_over, successor
+from quorate.consensus.cluster.handover import successor, transfer_leadership
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.loop.storage_stream import StorageStream
 from quorate.consensus.peers.frames import Call
@@ -79,7 +79,7 @@ class Rebuilding:
         replica = self._replica
         core = replica.core
         if replica.is_leader:
-            hand_over(replica, successor(replica))
+            transfer_leadership(replica, successor(replica))
         else:
             since = (core.first_index - 1).to_bytes(INDEX_BYTES, "little")
             call = Call(replica.id, core.leader_id, core.term, 0, ClusterOp.SNAPSHOT, since)

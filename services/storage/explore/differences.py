@@ -8,9 +8,8 @@ from typing import Final
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import read_blobs
-from quorate.storage.db.timed_queries import VISIBLE, time_limited
 from quorate.storage.explore.key_history import fill
-from quorate.storage.explore.views import Budget, View, end_of, fill_moment
+from quorate.storage.explore.views import VISIBLE, Budget, View, end_of, fill_moment, time_limited
 from quorate.storage.mvcc import moments
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred

@@ -9,8 +9,7 @@ from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import checked
 from quorate.storage.db.records import parsed
-from quorate.storage.db.timed_queries import time_limited
-from quorate.storage.explore.views import Budget, View, fill_moment
+from quorate.storage.explore.views import Budget, View, fill_moment, time_limited
 from quorate.storage.mvcc import moments
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred

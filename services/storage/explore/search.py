@@ -13,8 +13,7 @@ from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db import schema
 from quorate.storage.db.records import parsed
-from quorate.storage.db.timed_queries import QUICK_MS, VISIBLE, deadline, time_limited
-from quorate.storage.explore.views import Budget, View, end_of
+from quorate.storage.explore.views import QUICK_MS, VISIBLE, Budget, View, deadline, end_of, time_limited
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred
 from quorate.wire import system

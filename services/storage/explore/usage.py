@@ -7,8 +7,7 @@ from typing import Final
 
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
-from quorate.storage.db.timed_queries import TIME_MS_MAX, VISIBLE, deadline, time_limited
-from quorate.storage.explore.views import Budget, View, end_of
+from quorate.storage.explore.views import TIME_MS_MAX, VISIBLE, Budget, View, deadline, end_of, time_limited
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.reads.scans import Deferred
 from quorate.wire import system

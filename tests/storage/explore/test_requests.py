@@ -233,8 +233,8 @@ def test_usage_of_a_small_store_is_not_reused_for_minutes(member):
 
 
 def test_a_difference_that_takes_too_long_is_interrupted_and_ends_no_process(member, monkeypatch):
-    monkeypatch.setattr("quorate.storage.db.timed_queries.STEPS", 1)
-    monkeypatch.setattr("quorate.storage.db.timed_queries.deadline", lambda _time_ms: 0.0)
+    monkeypatch.setattr("quorate.storage.explore.views.STEPS", 1)
+    monkeypatch.setattr("quorate.storage.explore.views.deadline", lambda _time_ms: 0.0)
     member.put(b"a")
     assert ask(member, differences=explore.Differences(prefix=True, since=1)).interrupted
 
