@@ -8,7 +8,7 @@ import shutil
 import ssl
 import subprocess
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -49,8 +49,9 @@ class Machine:
         self.client_url, self.peer_url = f"https://{self.address}:2379", f"https://{self.address}:2380"
         self.pods: dict[str, tuple[subprocess.Popen[bytes], str]] = {}  # by name: the process and its mark
         (self.pki / "etcd").mkdir(parents=True)
-        for name in ("ca.crt", "ca.key") if first else ():
-            shutil.copy(first.pki / "etcd" / name, self.pki / "etcd")
+        if first is not None:
+            for name in ("ca.crt", "ca.key"):
+                shutil.copy(first.pki / "etcd" / name, self.pki / "etcd")
         # Peers check the source of a connection, and each certificate names 127.0.0.1.
         output("ip", "route", "add", "local", self.address, "dev", "lo", "src", "127.0.0.1")
         version = output("kubeadm", "version", "--output=short").strip()
@@ -106,7 +107,7 @@ class Machine:
         (container,) = manifest["spec"]["containers"]
         return [word.replace("=/", f"={self.root}/") for word in container["command"]]
 
-    def _start(self, pod: str, command: list[str], environment: dict[str, str]) -> None:
+    def _start(self, pod: str, command: list[str], environment: Mapping[str, str]) -> None:
         mark = new_mark()
         with (self.root / f"{pod}.log").open("ab") as log:
             variables = {"PATH": os.environ["PATH"], **environment, MARK: mark}

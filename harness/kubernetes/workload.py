@@ -69,7 +69,7 @@ class Workload:
         """Delete an object. Returns a resource version after that."""
         self._api.delete(f"{OBJECTS}/{name}").raise_for_status()
         self.acknowledged.remove(name)
-        return self._list(limit="1")["metadata"]["resourceVersion"]
+        return str(self._list(limit="1")["metadata"]["resourceVersion"])
 
     @contextmanager
     def writing(self) -> Iterator[None]:
@@ -114,7 +114,7 @@ class Workload:
         return [event.get("object", event).get("code") for event in events] == [httpx.codes.GONE]
 
     def _list(self, **query: str) -> dict[str, Any]:
-        return self._api.get(OBJECTS, params=query, headers=_ONLY_METADATA).raise_for_status().json()
+        return dict(self._api.get(OBJECTS, params=query, headers=_ONLY_METADATA).raise_for_status().json())
 
     def _send(self, method: str, path: str, name: str, size_bytes: int) -> bool:
         content = {"metadata": {"name": name}, "data": {"value": self._random.randbytes(size_bytes // 2).hex()}}

@@ -13,7 +13,7 @@ from quorate.consensus.log.wal import Wal
 from quorate.consensus.raft.messages import Entry, EntryKind
 from quorate.wire.messages import Op, chunks_of, commands_of
 
-FIELDS: Final = {
+FIELDS: Final[dict[int, str]] = {
     Op.PUT: "put",
     Op.DELETE_RANGE: "delete_range",
     Op.TXN: "txn",

@@ -178,6 +178,9 @@ class World:
         if isinstance(message, frames.Call | frames.CallReply):
             self.calls.on_peer_call(message)
 
+    def on_local_message(self, channel: object, kind: int, body: bytes) -> None:
+        raise AssertionError(f"no neighbour sends message {kind} here")
+
     def on_membership_change(self) -> None:
         return
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from quorate.api.calls import ring, watches
+from quorate.api.calls import lanes, ring, watches
 from quorate.consensus.loop import reads
 from quorate.storage import read_requests as permission
 from quorate.storage import reports
@@ -139,7 +139,7 @@ def linearizable_reads_skip_the_quorum(patch: Patch) -> None:
         init(self, *arguments, **named)
         self.reads = self.local
 
-    patch.setattr(ring.Lane, "redirect", lambda self, kind, channel: None)
+    patch.setattr(lanes.Lane, "redirect", lambda self, kind, channel: None)
     patch.setattr(ring.Ring, "__init__", begun)
 
 
