@@ -14,7 +14,7 @@ from harness.callers.rpc import calling
 from harness.deadlines import wait_until
 from harness.nodes.cluster import page, quorate_cluster
 from harness.nodes.servers import Node
-from quorate.consensus.recovery.lost_log import AILMENT
+from quorate.consensus.recovery.lost_log import PROBLEM
 from quorate.proto import rpc_pb2
 from tests.cluster.disks.healing import RECOVERIES, everything_is_there, heals, voters, wal_of
 from tests.cluster.writing import get, put, writing
@@ -93,11 +93,11 @@ def test_without_a_majority_a_healing_member_reports_the_reason() -> None:
         wait_until(lambda: "starting again to recover" in victim.log_path.read_text(), "the loss is noticed")
         third.kill()
         wait_until(lambda: "waiting for the others" in victim.log_path.read_text(), "the member waits")
-        wait_until(lambda: AILMENT in errors_of(victim), "its status says why")
+        wait_until(lambda: PROBLEM in errors_of(victim), "its status says why")
         wait_until(lambda: victim.metric("quorate_recovering") == 1, "its metrics say so, too")
         third.start()
         heals(cluster, victim)
-        wait_until(lambda: AILMENT not in errors_of(victim), "its status has no error")
+        wait_until(lambda: PROBLEM not in errors_of(victim), "its status has no error")
 
 
 def test_a_log_older_than_its_database_elects_no_outdated_leader() -> None:
@@ -118,7 +118,7 @@ def test_a_log_older_than_its_database_elects_no_outdated_leader() -> None:
         third.start()
         victim.start()
         wait_until(lambda: "storage has applied entry" in victim.log_path.read_text(), "the loss is noticed")
-        wait_until(lambda: AILMENT in errors_of(victim), "its status says why it does not vote")
+        wait_until(lambda: PROBLEM in errors_of(victim), "its status says why it does not vote")
         leader.start()
         heals(cluster, victim)
         for node in cluster.nodes:

@@ -16,7 +16,7 @@ from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
-from quorate.consensus.recovery.replacement import Claim, NotGranted, asking
+from quorate.consensus.recovery.replacement import Claim, NotGranted, claim_sender
 from quorate.proto import rpc_pb2
 from tests.cluster.catching_up import VALUE, same_everywhere, write_much
 from tests.cluster.disks.disks import scribble
@@ -96,7 +96,7 @@ def test_a_member_that_missed_the_answer_with_its_new_id_votes_again(whole: Clus
 
 def is_granted(leader: Node, claim: Claim) -> bool:
     try:
-        return asking(ssl.create_default_context)(leader.peer_url, claim).votes
+        return claim_sender(ssl.create_default_context)(leader.peer_url, claim).votes
     except NotGranted:  # it still considers the member active
         return False
 
@@ -106,7 +106,7 @@ def test_a_follower_names_the_leader_to_a_healing_member(whole: Cluster) -> None
     follower, victim = (node for node in whole.nodes if node is not leader)
     claim = Claim(0, victim.status()["member_id"], (victim.peer_url,))
     with pytest.raises(NotGranted) as refused:
-        asking(ssl.create_default_context)(follower.peer_url, claim)
+        claim_sender(ssl.create_default_context)(follower.peer_url, claim)
     assert refused.value.leader_urls == (leader.peer_url,)
 
 
