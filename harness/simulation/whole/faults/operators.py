@@ -40,7 +40,7 @@ def compaction(attack: Attack) -> None:
 
 
 def defragmentation(attack: Attack) -> None:
-    ask(attack.node, Op.DEFRAGMENT, b"", "patient")
+    ask(attack.node, Op.DEFRAGMENT, b"", "slow_reads")
 
 
 def leader_transfer(attack: Attack) -> None:

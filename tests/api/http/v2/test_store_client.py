@@ -24,7 +24,7 @@ SET = Event("set", True, 4, 9, 2, b'{"action":"set","node":{"key":"/a","modified
 class RecordingRing:
     """Keeps what is asked until the test answers it."""
 
-    local, reads, writes, patient = "local", "reads", "writes", "patient"
+    local, reads, writes, slow_reads = "local", "reads", "writes", "slow_reads"
     role = replace(LEADER, level=V2_STORE.level)
 
     def __init__(self) -> None:
