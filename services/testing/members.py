@@ -56,12 +56,24 @@ def end(process: subprocess.Popen[bytes] | None, mark: str, kill_after_s: float 
     if process is not None and kill_after_s:
         process.terminate()
     deadline = time.monotonic() + kill_after_s
-    while (pids := marked(mark)) or (process is not None and process.poll() is None):  # a zombie has no environment
+    pids: set[int] = set()
+    # A process loses its environment early in its exit, and its ports and locks only at the end.
+    while (pids := {*marked(mark), *filter(_is_alive, pids)}) or (process is not None and process.poll() is None):
         if time.monotonic() >= deadline:
-            send_signal(pids, signal.SIGKILL)
+            send_signal(marked(mark), signal.SIGKILL)
             if process is not None:
                 process.kill()
         time.sleep(POLL_S)
+
+
+def _is_alive(pid: int) -> bool:
+    """Whether any thread of a process is more than a zombie."""
+    try:
+        threads = Path(f"/proc/{pid}/task").iterdir()
+        states = {(thread / "stat").read_text().rpartition(")")[2].split()[0] for thread in threads}
+    except OSError:
+        return Path(f"/proc/{pid}").exists()  # one of its threads has just ended
+    return not states <= {"Z", "X"}
 
 
 @dataclass(eq=False)

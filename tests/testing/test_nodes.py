@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import errno
+import socket
+import subprocess
+import sys
+
 import pytest
 
 from harness.deadlines import wait_until
 from quorate.client import Client, OutcomeUnknownError
 from quorate.testing import Cluster, Node, NotReadyError
-from quorate.testing.members import marked
+from quorate.testing.members import MARK, end, marked, new_mark
+from quorate.testing.ports import free_port
 
 pytest_plugins = ("pytester",)
 
@@ -64,3 +70,15 @@ def test_pytest_finds_the_fixtures_by_itself(pytester: pytest.Pytester) -> None:
         """
     )
     pytester.runpytest_subprocess("-p", "no:cacheprovider").assert_outcomes(passed=2)
+
+
+def test_a_killed_process_has_given_up_its_port() -> None:
+    """A large process needs a while for its exit, and is not found by its environment meanwhile."""
+    port, mark = free_port(), new_mark()
+    code = f"import socket; s = socket.create_server(('127.0.0.1', {port})); m = b'x' * (300 << 20); print(); input()"
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-uc", code], env={MARK: mark}, **pipes) as process:
+        assert process.stdout.readline()
+        end(None, mark, kill_after_s=0)
+        with socket.socket() as probe:
+            assert probe.connect_ex(("127.0.0.1", port)) == errno.ECONNREFUSED
