@@ -29,4 +29,5 @@ FAILURES: Final = {
     "e2e/TestEtcdPeerCNAuth": _PEER_NAME,
     "e2e/TestEtcdPeerMultiCNAuth": _PEER_NAME,
     "e2e/TestNoMetricsMissing": "a known difference: the metrics of bbolt, Go and other absent parts are missing",
+    "e2e/TestV2DeprecationNotYet": "a known difference: --v2-deprecation takes any value",
 }

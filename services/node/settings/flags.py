@@ -29,7 +29,6 @@ CHOICES: Final = {  # flag -> its allowed words, accepted in any letter case
     "metrics": ("basic", "extensive"),
     "tls-max-version": ("TLS1.2", "TLS1.3"),
     "tls-min-version": ("TLS1.2", "TLS1.3"),
-    "v2-deprecation": ("write-only", "write-only-skip-check", "write-only-drop-data", "gone"),
 }
 
 _TLS_VERSIONS: Final = {
@@ -238,8 +237,8 @@ def check_text(name: str, value: str) -> None:
         read = read_text(name, value)
         if name in ("listen-peer-urls", "listen-client-urls") and not read:
             raise ValueError("no valid URLs given")
-        if name in ("initial-cluster-state", "v2-deprecation") and read not in CHOICES[name]:
-            raise ValueError(f'invalid value "{value}"{instead(name)}')
+        if name == "initial-cluster-state" and read not in CHOICES[name]:
+            raise ValueError(f"invalid value{instead(name)}")
         if name in FLAGS and kind == "int" and (excess := FLAGS[name].excess(read)):
             raise ValueError(excess)
     except ValueError as error:

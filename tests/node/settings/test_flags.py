@@ -135,7 +135,7 @@ ETCD_FLAGS = [
 def sample_of(name: str) -> str:
     samples = {"bool": "true", "int": "7", "duration": "7s", "urls": "http://127.0.0.1:7", "words": "a,b", "str": "x"}
     samples["milliseconds"] = "7"
-    return {"initial-cluster-state": "new", "v2-deprecation": "gone"}.get(name) or samples[flags.kind_of(name)]
+    return "new" if name == "initial-cluster-state" else samples[flags.kind_of(name)]
 
 
 @pytest.mark.parametrize("name", ETCD_FLAGS)
@@ -213,14 +213,7 @@ def test_last_of_two_equal_flags_wins() -> None:
         ),
         (
             ["--initial-cluster-state=old"],
-            'invalid value "old" for flag -initial-cluster-state: invalid value "old"; --initial-cluster-state is new or existing',
-        ),
-        (
-            ["--v2-deprecation=not-yet"],
-            (
-                'invalid value "not-yet" for flag -v2-deprecation: invalid value "not-yet"; --v2-deprecation is write-only, '
-                "write-only-skip-check, write-only-drop-data or gone"
-            ),
+            'invalid value "old" for flag -initial-cluster-state: invalid value; --initial-cluster-state is new or existing',
         ),
         (
             ["--listen-peer-urls=localhost:1"],

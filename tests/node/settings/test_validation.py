@@ -224,7 +224,7 @@ def test_changed_setting_without_effect_is_named_with_its_reason() -> None:
 
 
 def test_a_deprecated_setting_has_etcds_warning_and_its_enforced_value() -> None:
-    config = Config(v2_deprecation="gone")
+    config = Config(v2_deprecation="not-yet")
     assert validation.ignored_settings(config)[0].startswith(
         "--v2-deprecation is deprecated and scheduled for removal in v3.8."
     )
