@@ -20,7 +20,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 from itertools import count
-from typing import Final
+from typing import Final, TypeVarTuple
 
 from quorate.api.calls.faults import answer_error, answer_fault, answer_in_parts, answer_one
 from quorate.api.calls.lanes import Lane, Waiting
@@ -33,6 +33,7 @@ from quorate.wire.sockets import Address, Channel, Endpoint
 
 log = logs.named("timing")
 
+Values = TypeVarTuple("Values")
 Handler = Callable[[bytes], None]
 
 REQUEST_TIMEOUT_S: Final = 5.0  # etcd: ReqTimeout without the elections
@@ -178,11 +179,11 @@ class Ring:
         """The current time on the clock of `expires_at`."""
         return self._loop.time()
 
-    def soon(self, callback: Callable[..., None], *values: object) -> None:
+    def soon(self, callback: Callable[[*Values], None], *values: *Values) -> None:
         """Call `callback` at the next turn of the loop."""
         self._loop.call_soon(callback, *values)
 
-    def at(self, when: float, callback: Callable[..., None], *values: object) -> Callable[[], None]:
+    def at(self, when: float, callback: Callable[[*Values], None], *values: *Values) -> Callable[[], None]:
         """Call `callback` at a time on the clock of `now`. The result cancels it."""
         return self._loop.call_at(when, callback, *values).cancel
 

@@ -35,6 +35,8 @@ _SUFFIX_BITS: Final = 48
 _COUNTER_BITS: Final = 8
 _POSITIVE: Final = (1 << 63) - 1
 
+_Renewed = Callable[[bytes, EtcdError | None, bytes], None]  # `Done`, with the request in front
+
 
 class LeaseIds:
     """Generates ids for leases granted without one, as etcd does: the member's low 16 bits, 40 bits of the start time
@@ -157,7 +159,7 @@ class _KeepAlive:
     def half_close(self) -> None:
         self._is_half_closed = True
         if not self._waiting:
-            self._ring.soon(self._end, 0, "")
+            self._ring.soon(self._end, None)
 
     def cancel(self) -> None:
         self._is_over = True
@@ -192,7 +194,7 @@ class _KeepAlive:
 
     # --- single renewals ---------------------------------------------------------------------------------------
 
-    def _renew(self, body: bytes, answered: Callable[..., None], error: EtcdError | None) -> None:
+    def _renew(self, body: bytes, answered: _Renewed, error: EtcdError | None) -> None:
         if error:
             self._answered(error, b"")
             return

@@ -124,6 +124,10 @@ def test_the_remaining_time_of_an_unknown_lease_is_minus_one(caller: Caller) -> 
     assert (left.ID, left.TTL, left.grantedTTL) == (99999, -1, 0)
 
 
+def test_a_stream_of_renewals_that_is_closed_with_nothing_to_answer_ends(caller: Caller) -> None:
+    assert [] == list(caller.stream("Lease/LeaseKeepAlive", [], timeout_s=20.0))
+
+
 @pytest.mark.parametrize("lease", [0, -1, -(1 << 63), (1 << 63) - 1])
 def test_an_unknown_id_has_etcds_answers_whatever_the_number(caller: Caller, lease: int) -> None:
     missing = worded(errors.LEASE_NOT_FOUND)
