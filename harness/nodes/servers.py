@@ -13,6 +13,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Final, Self
 from urllib.error import URLError
@@ -105,6 +106,7 @@ def _packaged_etcd() -> str | None:
     return None
 
 
+@cache
 def _etcd_version(binary: str) -> str:
     if not Path(binary).exists():
         raise NotInstalledError(f"no such server: {binary}")
@@ -112,6 +114,7 @@ def _etcd_version(binary: str) -> str:
     return answer.splitlines()[0].removeprefix("etcd Version: ")
 
 
+@cache
 def _revision(directory: Path) -> str:
     if shutil.which("git") is None:
         return "unknown"

@@ -37,9 +37,9 @@ def marked(mark: str) -> list[int]:
     """The pids of all live processes that carry the mark."""
     needle = f"{MARK}={mark}".encode()
     found = []
-    for pid in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 - called in every poll
-        with suppress(OSError):
-            if needle in Path("/proc", pid, "environ").read_bytes():
+    for pid in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 - pathlib takes three times as long
+        with suppress(OSError), open(f"/proc/{pid}/environ", "rb", buffering=0) as environment:  # noqa: PTH123 - as above
+            if needle in environment.read():
                 found.append(int(pid))
     return found
 

@@ -74,6 +74,7 @@ def ask(method: str, url: str) -> tuple[int, Any]:
         return 0, None
 
 
+@pytest.mark.thorough
 def test_a_registry_keeps_only_renewed_entries(members: Troubled, programs: Path) -> None:
     port = free_port()
     url = f"http://127.0.0.1:{port}"
@@ -104,6 +105,7 @@ def test_a_registry_keeps_only_renewed_entries(members: Troubled, programs: Path
         wait_until(lambda: gone not in ask("GET", f"{url}/services/web")[1], "the registry follows")
 
 
+@pytest.mark.thorough
 def test_an_instance_stays_registered_without_the_library(members: Troubled, programs: Path) -> None:
     with Client(members.endpoints, timeout_s=30) as client, client.view("services/plain/") as view:
         gone: list[Change] = []
@@ -147,6 +149,7 @@ def test_a_scheduler_runs_on_one_replica_at_a_time(members: Troubled, programs: 
     assert len(set(runs())) == len(set(tokens)), "two replicas had one token"
 
 
+@pytest.mark.thorough
 def test_settings_change_together_and_can_be_reverted(members: Troubled, programs: Path) -> None:
     settings = module(programs / "settings.py")
     with (

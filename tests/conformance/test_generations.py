@@ -25,9 +25,9 @@ from tests.ctl.importing import LEASE, LEASE_TTL_S, fill, imported, pairs
 
 GENERATIONS: Final = ("3.4", "3.5", reference.GENERATION, "quorate")
 COMMAND_S: Final = 60
-# Moves between the reference and another etcd confirm the table in docs/backup.md, but run little code of Quorate.
+# Moves between two versions of etcd confirm the table in docs/backup.md, but run little code of Quorate.
 DIRECTIONS: Final = [
-    pytest.param(*pair, marks=pytest.mark.clients if reference.GENERATION in pair and "quorate" not in pair else ())
+    pytest.param(*pair, marks=pytest.mark.clients if "quorate" not in pair else ())
     for pair in pairs_of(GENERATIONS, repeat=2)
 ]
 directions = pytest.mark.parametrize(("source", "target"), DIRECTIONS)

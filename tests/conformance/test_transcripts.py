@@ -22,7 +22,7 @@ def plays() -> Iterator[object]:
     """Each session with each etcdctl that has its flags, against Quorate and against etcd."""
     for server, client, name in itertools.product(("quorate", "etcd"), etcd.RECORDED_WITH, SUPPORTED):
         if client >= session.read(name).since:
-            is_usual = client == reference.GENERATION or (server, client) == ("quorate", "3.5")
+            is_usual = client == reference.GENERATION
             yield pytest.param(server, client, name, marks=() if is_usual else pytest.mark.clients)
 
 

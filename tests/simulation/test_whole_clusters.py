@@ -66,6 +66,7 @@ def test_storage_that_starts_on_a_full_disk_keeps_its_state() -> None:
     assert "" == run(draw(30427)).violation
 
 
+@pytest.mark.thorough
 def test_a_damaged_member_heals_although_the_membership_has_changed() -> None:
     """Its membership was damaged, and its initial members were gone or not the leader."""
     assert "" == run(draw(30469)).violation
@@ -75,6 +76,7 @@ def test_a_removed_member_leaves_although_a_power_cut_hid_its_removal() -> None:
     assert "" == run(draw(30144)).violation
 
 
+@pytest.mark.thorough
 def test_a_vote_survives_a_snapshot_on_a_failing_disk() -> None:
     """The new log after the snapshot did not contain term and vote yet when the old log was removed."""
     assert "" == run(draw(32127)).violation

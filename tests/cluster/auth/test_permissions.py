@@ -11,7 +11,7 @@ import pytest
 from google.protobuf.message import Message
 
 from harness.deadlines import wait_until
-from harness.nodes.cluster import SERVICES, Service, restart_service
+from harness.nodes.cluster import Service, restart_service
 from harness.nodes.servers import Node
 from quorate.proto import auth_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
@@ -234,7 +234,15 @@ def test_every_stream_needs_its_documented_permission(guarded: Guarded, way: Way
     judge_streams(guarded, way, guarded.leader() if role == "leader" else guarded.follower())
 
 
-@pytest.mark.parametrize("service", SERVICES)
+@pytest.mark.parametrize(
+    "service",
+    [
+        "storage",
+        "api",
+        pytest.param("consensus", marks=pytest.mark.thorough),
+        pytest.param("watch", marks=pytest.mark.thorough),
+    ],
+)
 def test_permissions_and_tokens_survive_a_restart(guarded: Guarded, service: Service) -> None:
     leader, follower = guarded.leader(), guarded.follower()
     for node in (leader, follower):

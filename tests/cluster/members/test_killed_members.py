@@ -73,7 +73,7 @@ def newcomer(cluster: Cluster) -> Node:
 
 
 @pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
-@pytest.mark.parametrize("learner", [True, False], ids=["learner", "voter"])
+@pytest.mark.parametrize("learner", [pytest.param(True, marks=pytest.mark.thorough), False], ids=["learner", "voter"])
 def test_a_member_is_added_although_another_is_killed(cluster: Cluster, learner: bool, whom: str) -> None:
     seed = seeds.drawn()
     with traffic(cluster.endpoints) as crowd:
