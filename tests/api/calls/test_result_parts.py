@@ -5,11 +5,11 @@ import pytest
 from harness.deadlines import until
 from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.wire import errors
-from quorate.wire.messages import DROPPABLE, FIRST_PART, LAST_PART
+from quorate.wire.messages import DROPPABLE, FIRST_PART
 from tests.api.worker import get, put, run, worker
 
 RANGE = "/etcdserverpb.KV/Range"
-LIST = RangeRequest(key=b"a", range_end=b"z").SerializeToString()
+LIST = RangeRequest(key=b"a", range_end=b"z", serializable=True).SerializeToString()
 
 
 def test_an_answer_in_parts_is_whole_also_when_storage_begins_again() -> None:
@@ -36,22 +36,20 @@ def test_parts_larger_than_a_frame_arrive_in_order() -> None:
 
 def test_the_time_limit_of_a_large_answer_counts_for_each_part() -> None:
     async def scenario() -> None:
-        async with worker(election_timeout_s=0.05, request_timeout_s=0.9) as door:
+        async with worker(request_timeout_s=60) as door:
             door.fake.unanswered, ends = [], []
             door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end))
             await until(lambda: door.fake.unanswered)
-            (place,), began, sent = door.fake.unanswered, door.ring.now(), 0
-
-            def is_past_the_limit() -> bool:
-                nonlocal sent
-                door.fake.send_part(place, 0 if sent else FIRST_PART, b"x")
-                sent += 1
-                return door.ring.now() > began + 1.3
-
-            await until(is_past_the_limit)
-            door.fake.send_part(place, LAST_PART, b"y")
-            await until(lambda: ends)
-            assert [(None, b"x" * sent + b"y")] == ends
+            (place,) = door.fake.unanswered
+            waiting = door.ring._waiting[place[0]]
+            door.fake.send_part(place, FIRST_PART, b"x")
+            await until(lambda: waiting.parts)
+            waiting.started_at -= 100
+            door.ring._sweep()
+            assert not ends
+            waiting.part_at -= 100
+            door.ring._sweep()
+            assert [(errors.TIMEOUT, b"")] == ends
 
     run(scenario)
 
@@ -62,7 +60,7 @@ def test_the_time_limit_of_a_large_answer_counts_for_each_part() -> None:
 def test_storage_drops_a_large_answer_whose_call_has_ended(error, is_begun, marks) -> None:
     async def scenario() -> None:
         limit_s = 0.2 if error is errors.TIMEOUT else 60
-        async with worker(election_timeout_s=0.05, request_timeout_s=limit_s) as door, door.channel() as channel:
+        async with worker(election_timeout_s=0.05, request_timeout_s=limit_s) as door:
             door.ring.leader_seen_at = 0.0
             door.fake.unanswered, ends = [], []
             deadline_s = 0.2 if error is errors.CONTEXT_DEADLINE_EXCEEDED else None
@@ -76,10 +74,11 @@ def test_storage_drops_a_large_answer_whose_call_has_ended(error, is_begun, mark
             else:
                 await until(lambda: ends)
             door.fake.send_part(place, marks if is_begun else marks | FIRST_PART, b"x")
-            for _ in range(2):  # there and back, behind the part
-                await get(channel, b"k", serializable=True)
+            unknown = (place[0] + 1000, *place[1:])
+            door.fake.send_part(unknown, DROPPABLE, b"x")  # its refusal comes behind all others
+            await until(lambda: unknown in door.fake.dropped)
             assert [(error, b"")] == ends
-            assert ({place} if marks else set()) == set(door.fake.dropped)
+            assert (place in door.fake.dropped) == bool(marks)
             assert door.ring.waiting == 0
 
     run(scenario)
