@@ -60,8 +60,8 @@ down: $(INSTALLED) ## stop the nodes of run or cluster
 test: $(DEVELOPED) ## run the quick tests; TESTS=tests/cluster runs these instead, quick or slow
 	$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY)$(if $(TESTS),, and not slow)" $(TESTS)
 
-test-all: $(DEVELOPED) etcd ## run the slow tests too: real clusters, clients, the comparison with etcd
-	$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY)" $(TESTS)
+test-all: etcd test ## run the quick tests, then the slow ones: real clusters, clients, the comparison with etcd
+	$(if $(TESTS),,$(SUITE) -n $(JOBS) -m "$(NOT_NIGHTLY) and slow")
 
 test-long: $(DEVELOPED) etcd ## run the long variants that test-all leaves out
 	$(SUITE) -n $(JOBS) -m "thorough and not clients" $(TESTS)

@@ -19,7 +19,6 @@ SLOW = ("client", "cluster", "conformance", "console", "ctl", "discovery", "prox
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in filter(is_slow, items):
         item.add_marker(pytest.mark.slow)
-    items.sort(key=is_slow, reverse=True)  # the many short tests come last, so that parallel jobs end together
 
 
 def is_slow(item: pytest.Item) -> bool:

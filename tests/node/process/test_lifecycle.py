@@ -97,7 +97,7 @@ def test_memory_is_locked_or_the_log_gives_the_reason() -> None:
     assert int(ran.stdout) > 0 or "cannot lock memory (--memory-mlock)" in ran.stderr
 
 
-def test_a_signal_during_a_log_line_is_logged_after_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_signal_during_a_log_line_is_logged_after_it(caplog: pytest.LogCaptureFixture) -> None:
     lines: list[str] = []
     told = threading.Event()
 
@@ -119,7 +119,7 @@ def test_a_signal_during_a_log_line_is_logged_after_it(monkeypatch: pytest.Monke
     stopped: list[bool] = []
     before = signal.getsignal(signal.SIGTERM), signal.getsignal(signal.SIGINT)
     handler, logger = Handler(), logging.getLogger("quorate")
-    monkeypatch.setattr(logger, "level", logging.INFO)
+    caplog.set_level(logging.INFO, "quorate")
     logger.addHandler(handler)
     try:
         lifecycle.on_stop(lambda: stopped.append(True))
