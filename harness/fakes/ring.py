@@ -86,6 +86,14 @@ class FakeRing:
         if self._storage is not None:
             self.stop_storage()
 
+    @property
+    def is_connected(self) -> bool:
+        """Whether both parts have opened their channels. The worker opens its ends first; a message that is queued
+        between the two moments is dropped.
+        """
+        parts = (self._consensus, self._storage)
+        return all(part is not None and all(side.opened for side in part.channels.values()) for part in parts)
+
     def say_role(self, role: Role) -> None:
         """Announce a change of role to the workers."""
         self.role = role

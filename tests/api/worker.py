@@ -107,7 +107,7 @@ async def worker(
         clock = asyncio.ensure_future(listener.run_clock())
         try:
             address = await listener.serve(ListenSocket(open_sockets(url)[0], tls, kind))
-            await until(lambda: ring.is_ready)
+            await until(lambda: ring.is_ready and fake.is_connected)
             yield Worker(fake, ring, calls, listener, server, address)
         finally:
             clock.cancel()

@@ -84,8 +84,17 @@ Start = Callable[..., Running]
 
 
 @pytest.fixture
-def start(tmp_path: Path) -> Iterator[Start]:
-    """Start `quorate` in its own directory with free ports. Processes that still run at the end are killed."""
+def short_path() -> Iterator[Path]:
+    """A directory with a name short enough for the path of a socket."""
+    with tempfile.TemporaryDirectory(prefix="q") as name:
+        yield Path(name)
+
+
+@pytest.fixture
+def start(tmp_path: Path, short_path: Path) -> Iterator[Start]:
+    """Start `quorate` in its own directory with free ports. Processes that still run at the end are killed, before
+    `short_path` is removed: they may be writing there.
+    """
     started: list[Running] = []
     supervisor_file = tmp_path / "supervisord.conf"
     standin = Path(__file__).parent / "standin.py"
@@ -326,13 +335,6 @@ def test_a_log_file_that_cannot_be_opened_is_named(start: Start, tmp_path: Path)
     sentence = f"cannot write to {tmp_path}/none/etcd.log (--log-outputs): no such file or directory"
     assert json.loads(node.text[0])["msg"] == sentence
     assert node.text[1:] == [f"quorate: {sentence}\n"]
-
-
-@pytest.fixture
-def short_path() -> Iterator[Path]:
-    """A directory with a name short enough for the path of a socket."""
-    with tempfile.TemporaryDirectory(prefix="q") as name:
-        yield Path(name)
 
 
 def test_run_directory_open_to_others_is_refused(start: Start, short_path: Path) -> None:

@@ -73,7 +73,7 @@ def test_every_method_that_writes_can_be_given_up(tmp_path_factory: pytest.TempP
         methods = {method.rpartition(".")[2]: method for method in calls.routes}
         try:
             assert set(methods) == set(WRITES) | WITHOUT_A_VALUE_TO_LOSE, "say whether the new method writes"
-            await until(lambda: ring.is_ready)
+            await until(lambda: ring.is_ready and fake.is_connected)
             for name, request in WRITES.items():
                 fake.proposed.clear()
                 cancel = calls.unary(methods[name], request, NO_METADATA, lambda *_: None)
