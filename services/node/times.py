@@ -1,0 +1,186 @@
+"""Past times as people type them: `14:05`, `yesterday 14:05`, `10m`, `1h30m ago`, `2026-03-01T14:05:00+01:00`.
+
+A time selects the state that a restore brings back, so nothing is guessed: a text with two readings is refused.
+The caller supplies the clock. A zone of None is the zone of this machine, as for `datetime.astimezone`.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from typing import Final
+from zoneinfo import ZoneInfo
+
+TEXT_CHARACTERS_MAX: Final = 100  # the longest form, with nanoseconds and a zone's name, has about 70
+EXAMPLES: Final = "10m, 14:05, yesterday 14:05 or 2026-03-01T14:05:00+01:00"
+UNIT_S: Final = {
+    name: seconds
+    for names, seconds in (
+        ("s sec secs second seconds", 1),
+        ("m min mins minute minutes", 60),
+        ("h hr hrs hour hours", 3600),
+        ("d day days", 24 * 3600),
+        ("w week weeks", 7 * 24 * 3600),
+    )
+    for name in names.split()
+}
+
+_FLAGS: Final = re.ASCII | re.IGNORECASE
+_AMOUNT: Final = r"(\d+(?:\.\d+)?) ?([a-z]+)"
+_DURATION: Final = re.compile(rf"(?:(?:now ?)?- ?)?(?P<amounts>(?:{_AMOUNT},? ?)+)", _FLAGS)
+_DAY: Final = r"today|yesterday|\d{4}-\d\d?-\d\d?"
+_OFFSET: Final = r"(?:utc|gmt)?([+-])(\d\d?)(?::?([0-5]\d))?"
+_CLOCK: Final = re.compile(
+    rf"(?:(?P<day>{_DAY})(?:t|_|,? (?:at )?))?"
+    r"(?P<hour>\d\d?)(?::(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?|(?= ?[ap]m\b))"
+    r"(?: ?(?P<half>[ap]m)\b)?"
+    # A name behind an offset only repeats it, as in the times that Go and `describe` print.
+    rf"(?: ?(?P<offset>{_OFFSET})(?: [a-z]+| \([^()]+\))?| ?(?P<zone>[a-z][\w/+-]*))?",
+    _FLAGS,
+)
+_REFUSALS: Final = (  # texts that look like a time -> the reason
+    (r"[+-]?\d+", "could be a revision or a time: add a unit, as in 10m, or put @ before seconds since 1970"),
+    (_DAY, "is a whole day: add a time of day, such as 00:00"),
+    (r"(tomorrow|in |\+|now ?\+).*", "is in the future"),
+    (r"\d\d?[/.-]\d\d?[/.-]\d\d.*", "leaves the order of day and month open: write the date as YYYY-MM-DD"),
+)
+
+
+class BadTime(ValueError):
+    """The text names no single past instant. The message is one sentence that quotes the text."""
+
+
+def parse(text: str, now: datetime, zone: tzinfo | None = None) -> datetime:
+    """The instant that the text names, in the text's own zone or else in `zone`; BadTime if it is after `now`.
+
+    `now` must be aware. A time of day without a date is today's.
+    """
+    words = _normalized(text)
+    try:
+        instant = _instant(words, now, zone)
+    except BadTime as reason:
+        raise BadTime(f"{words!r} {reason}") from None
+    except (OverflowError, OSError, ValueError):
+        raise BadTime(f"{words!r} is not in the calendar: check the range of each number") from None
+    if instant.timestamp() > now.timestamp():
+        clock = _CLOCK.fullmatch(words)
+        hint = f"; for the day before, write 'yesterday {words}'" if clock and not clock["day"] else ""
+        raise BadTime(f"{words!r} is in the future: it is now {describe(now.astimezone(instant.tzinfo))}{hint}")
+    return instant
+
+
+def is_relative(text: str) -> bool:
+    """Whether a text that `parse` accepts counts back from now, so that its instant depends on no zone."""
+    words = _normalized(text)
+    return not words.startswith("@") and not _CLOCK.fullmatch(words)
+
+
+def describe(instant: datetime) -> str:
+    """An aware time with its zone, such as `2026-03-01 14:05:00 +01:00 (Europe/Berlin)`. `parse` reads it again."""
+    clock, offset = f"{instant:%Y-%m-%d %H:%M:%S}", instant.isoformat(timespec="seconds")[19:]
+    name = getattr(instant.tzinfo, "key", None) or instant.tzname() or ""
+    if name == "UTC":
+        return f"{clock} UTC"
+    return f"{clock} {offset} ({name})" if name[:1].isalpha() and not name.startswith("UTC") else f"{clock} {offset}"
+
+
+def zone_named(name: str) -> tzinfo:
+    """The zone of a name such as `Europe/Berlin`, `UTC` or `+01:00`; BadTime if there is none."""
+    if zone := _zone(name):
+        return zone
+    shown = name[:TEXT_CHARACTERS_MAX]
+    raise BadTime(f"{shown!r} is no known time zone: write UTC, an offset such as +01:00, or a name like Europe/Berlin")
+
+
+def _normalized(text: str) -> str:
+    words = " ".join(text.split())
+    return words if len(words) <= TEXT_CHARACTERS_MAX else f"{words[:TEXT_CHARACTERS_MAX]}..."
+
+
+def _instant(words: str, now: datetime, zone: tzinfo | None) -> datetime:
+    if words.lower() == "now":
+        return now.astimezone(zone)
+    if re.fullmatch(r"@\d+(\.\d+)?", words, _FLAGS):
+        return datetime.fromtimestamp(float(words[1:]), UTC).astimezone(zone)
+    if clock := _CLOCK.fullmatch(words):
+        return _on_the_clock(clock, now, zone)
+    if duration := _DURATION.fullmatch(re.sub(r" ago$", "", words, flags=_FLAGS)):
+        return (now.astimezone(UTC) - _length(duration["amounts"])).astimezone(zone)
+    for pattern, reason in _REFUSALS:
+        if re.fullmatch(pattern, words, _FLAGS):
+            raise BadTime(reason)
+    raise BadTime(f"is not a time: write it like {EXAMPLES}")
+
+
+def _length(amounts: str) -> timedelta:
+    """Elapsed time: a day has 24 hours, also when the clocks were changed in it."""
+    seconds = 0.0
+    for amount, unit in re.findall(_AMOUNT, amounts, _FLAGS):
+        if unit == "M":
+            raise BadTime("could mean minutes or months: write m for minutes, or d for days")
+        if unit.lower() not in UNIT_S:
+            raise BadTime(f"has the unknown unit {unit!r}: use s, m, h, d or w")
+        seconds += float(amount) * UNIT_S[unit.lower()]
+    return timedelta(seconds=seconds)
+
+
+def _on_the_clock(clock: re.Match[str], now: datetime, zone: tzinfo | None) -> datetime:
+    name = clock["offset"] or clock["zone"] or ""
+    named = _zone(name) if name else None
+    zone = named or zone
+    wall = datetime.combine(_day(clock["day"] or "today", now.astimezone(zone).date()), _time_of_day(clock))
+    readings = _readings(wall, zone)
+    if not readings:
+        raise BadTime("did not occur, because the clocks were put forward over it: add an offset or use another time")
+    if name and not named:  # an abbreviation has a meaning only within one zone: CST is in Chicago and in China
+        readings = [each for each in readings if each.tzname() == name.upper()]
+        if not readings:
+            raise BadTime("has an unclear time zone: write UTC, an offset such as +01:00, or a name like Europe/Berlin")
+    if len(readings) > 1:
+        first, second = (each.isoformat() for each in readings)
+        raise BadTime(f"occurs twice, because the clocks are put back: write {first} or {second}")
+    return readings[0]
+
+
+def _day(word: str, today: date) -> date:
+    match word.lower():
+        case "today":
+            return today
+        case "yesterday":
+            return today - timedelta(days=1)
+        case _:
+            return date(*map(int, word.split("-")))
+
+
+def _time_of_day(clock: re.Match[str]) -> time:
+    hour = int(clock["hour"])
+    if clock["half"]:
+        if not 1 <= hour <= 12:
+            raise BadTime("mixes two clocks: with am or pm, the hour is 1 to 12")
+        hour = hour % 12 + (12 if clock["half"].lower() == "pm" else 0)
+    microsecond = int((clock["fraction"] or "").ljust(6, "0")[:6])
+    return time(hour, int(clock["minute"] or 0), int(clock["second"] or 0), microsecond)
+
+
+def _readings(wall: datetime, zone: tzinfo | None) -> list[datetime]:
+    """The instants at which the clocks of the zone show this time, in order: none, one or two."""
+    whole = wall.replace(microsecond=0, tzinfo=zone)
+    candidates = sorted({whole.replace(fold=fold).timestamp() for fold in (0, 1)})
+    instants = (datetime.fromtimestamp(each, UTC).astimezone(zone) for each in candidates)
+    exact = (each.replace(microsecond=wall.microsecond) for each in instants)
+    return [each for each in exact if each.replace(tzinfo=None) == wall]
+
+
+def _zone(name: str) -> tzinfo | None:
+    if name.upper() in ("Z", "UTC", "GMT"):
+        return UTC
+    if offset := re.fullmatch(_OFFSET, name, _FLAGS):
+        sign, hours, minutes = offset.groups()
+        length = timedelta(hours=int(hours), minutes=int(minutes or 0))
+        return timezone(-length if sign == "-" else length) if int(hours) < 24 else None
+    if not re.fullmatch(r"[a-z]+(/[\w+-]{1,30}){1,2}", name, _FLAGS):
+        return None
+    try:
+        return ZoneInfo(name)
+    except (KeyError, OSError, ValueError):
+        return None
