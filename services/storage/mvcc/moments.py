@@ -29,7 +29,7 @@ _IS_THERE: Final = "SELECT count(*) FROM sqlite_schema WHERE name = 'moment'"
 _AT: Final = "SELECT * FROM moment WHERE revision <= ? ORDER BY revision DESC LIMIT 1"
 _NEXT: Final = "SELECT min(revision) FROM moment WHERE revision > ?"
 _COVERS: Final = "SELECT 1 FROM history WHERE id >= ? AND id < ? LIMIT 1"
-_INSERT: Final = "INSERT INTO moment VALUES (?, ?, ?, ?, ?)"
+_INSERT: Final = "INSERT OR REPLACE INTO moment VALUES (?, ?, ?, ?, ?)"  # the row of `interrupt` may be there
 _DELETE: Final = "DELETE FROM moment WHERE revision = ?"
 
 

@@ -139,6 +139,20 @@ def test_a_backup_holds_the_moments_and_a_restored_cluster_begins_unrecorded(mem
     restored.close()
 
 
+@pytest.mark.parametrize("restores", [1, 2])
+def test_a_restored_cluster_can_record_its_first_change(member: Member, tmp_path: Path, restores: int) -> None:
+    before = change(member, NOON)
+    target = tmp_path / "restored" / "db"
+    target.parent.mkdir()
+    backups.convert(written(member, tmp_path / "backup.db"), target)
+    for _ in range(restores):
+        restoration.renew(target, 0, 1)
+    restored = Member(target)
+    first = change(restored, NOON + 5)
+    assert [row[:2] for row in rows(restored)] == [(before, NOON), (first, NOON + 5)]
+    restored.close()
+
+
 def allow_everything() -> tuple[int, bytes]:
     """The command that lets alice write all keys."""
     everything = auth_pb2.Permission(permType=auth_pb2.Permission.READWRITE, key=b"\0", range_end=b"\0")
