@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from struct import Struct
 from struct import error as StructError  # noqa: N812 - it is one
-from typing import Final
+from typing import Final, Protocol
 
 import google_crc32c
 from google.protobuf.message import DecodeError
@@ -29,6 +29,13 @@ _NOT_ETCDS: Final = (  # raised by records that etcd would not write
     *(DecodeError, UnicodeDecodeError, StructError, IndexError, OverflowError, sqlite3.IntegrityError),
 )
 _META_PAGES: Final = (0, *(1 << bits for bits in range(9, 17)))  # the second meta page follows the first after one page
+
+
+class Buckets(Protocol):
+    """The content of an etcd database file, as `BboltFile` reads it."""
+
+    def buckets(self) -> list[bytes]: ...
+    def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]: ...
 
 
 def is_etcd_file(path: Path) -> bool:
@@ -94,11 +101,16 @@ def check_records(path: Path) -> None:
 def convert(path: Path, target: Path) -> None:
     """Write the contents of etcd's file to a Quorate database; BboltError if the file is damaged."""
     with opened(path) as file:
-        importer.write(target, _records(file), _leases(file), _users(file), compactions(file))
-        if moments_backup.NAME in file.buckets():
-            moments_backup.restore(target, file.items(moments_backup.NAME))
-        if v2_backup.NAME in file.buckets():
-            v2_backup.restore(target, file.items(v2_backup.NAME))
+        write_database(file, target)
+
+
+def write_database(file: Buckets, target: Path) -> None:
+    """`convert` for a file that is `opened`."""
+    importer.write(target, _records(file), _leases(file), _users(file), compactions(file))
+    if moments_backup.NAME in file.buckets():
+        moments_backup.restore(target, file.items(moments_backup.NAME))
+    if v2_backup.NAME in file.buckets():
+        v2_backup.restore(target, file.items(v2_backup.NAME))
 
 
 def hash_kv(path: Path, revision: int, compact_revision: int) -> int:
@@ -120,7 +132,7 @@ def hash_kv(path: Path, revision: int, compact_revision: int) -> int:
         return crc
 
 
-def compactions(file: BboltFile) -> Revisions:
+def compactions(file: Buckets) -> Revisions:
     """The latest compact revision, scheduled or finished, and the latest finished one."""
     meta = dict(file.items(b"meta"))
     scheduled, finished = (_main(meta.get(name)) for name in (b"scheduledCompactRev", b"finishedCompactRev"))
@@ -135,7 +147,7 @@ def _is_tombstone(key: bytes) -> bool:
     return len(key) > _REVISION.size and key.endswith(_TOMBSTONE)
 
 
-def _records(file: BboltFile) -> Iterator[Record]:
+def _records(file: Buckets) -> Iterator[Record]:
     for key, value in file.items(b"key"):
         if len(key) < _REVISION.size:
             raise BboltError(f"the revision {key!r} is cut short")
@@ -143,7 +155,7 @@ def _records(file: BboltFile) -> Iterator[Record]:
         yield Record(main, sub, _is_tombstone(key), value)
 
 
-def _leases(file: BboltFile) -> dict[int, TimeToLive]:
+def _leases(file: Buckets) -> dict[int, TimeToLive]:
     """Leases by id. A lease is a message of ID (1), TTL (2) and RemainingTTL (3), set only if it is shorter."""
     leases: dict[int, TimeToLive] = {}
     for _, value in file.items(b"lease"):
@@ -157,7 +169,7 @@ def _leases(file: BboltFile) -> dict[int, TimeToLive]:
     return leases
 
 
-def _users(file: BboltFile) -> Users:
+def _users(file: Buckets) -> Users:
     auth = dict(file.items(b"auth"))
     return Users(
         auth.get(b"authEnabled") == b"\x01",

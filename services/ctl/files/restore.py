@@ -7,7 +7,9 @@ restore leaves nothing from which a node would start.
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -44,22 +46,35 @@ def restore(backup: Path, config: Config, options: RestoreOptions, meta: Meta | 
     """Create the data directory that `config` names. Returns the initial membership. ClickException, OperatorError,
     DamagedDatabase or BboltError if that fails.
     """
-    directory = Path(config.data_dir)
-    if directory.exists() and not _is_free(directory):
-        raise click.ClickException(f'data-dir "{directory}" not empty or could not be read')
-    begun = directory / LOG_BEGUN
-    if config.wal_dir and not _is_empty(config.wal_path) and not _is_begun(begun, config.wal_path):
-        raise click.ClickException(f'wal-dir "{config.wal_path}" exists')
+    check_free(config)
     meta = meta or log.beginning(config)
     found = database.digests(backup)
     if not options.skip_hash_check:
         check_digest(found)
+    create(config, options, meta, partial(_write_database, backup, found.content_bytes))
+    return meta
+
+
+def check_free(config: Config) -> None:
+    """ClickException if the directories that `config` names hold data."""
+    directory = Path(config.data_dir)
+    if directory.exists() and not _is_free(directory):
+        raise click.ClickException(f'data-dir "{directory}" not empty or could not be read')
+    if config.wal_dir and not _is_empty(config.wal_path) and not _is_begun(directory / LOG_BEGUN, config.wal_path):
+        raise click.ClickException(f'wal-dir "{config.wal_path}" exists')
+
+
+def create(config: Config, options: RestoreOptions, meta: Meta, write_database: Callable[[Path], None]) -> None:
+    """Create the data directory after `check_free`. `write_database` gets a path in an empty directory."""
+    directory = Path(config.data_dir)
+    begun = directory / LOG_BEGUN
     draft = directory / DRAFT
     shutil.rmtree(draft, ignore_errors=True)
     directory.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
     try:
         target = draft / config.database_path.relative_to(config.member_path)
-        _write_database(backup, found.content_bytes, target)
+        target.parent.mkdir(mode=DIRECTORY_MODE, parents=True)
+        write_database(target)
         database.renew(
             target,
             meta.snapshot_index,
@@ -80,7 +95,6 @@ def restore(backup: Path, config: Config, options: RestoreOptions, meta: Meta | 
     sync_directory(directory)
     begun.unlink(missing_ok=True)
     sync_directory(directory.parent)
-    return meta
 
 
 def check_digest(found: database.Digests) -> None:
@@ -126,7 +140,6 @@ def _begin(note: Path, log_directory: Path) -> None:
 
 
 def _write_database(backup: Path, content_bytes: int, target: Path) -> None:
-    target.parent.mkdir(mode=DIRECTORY_MODE, parents=True)
     if etcd_file.is_etcd_file(backup):
         etcd_file.convert(backup, target)
     else:

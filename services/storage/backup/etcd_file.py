@@ -23,7 +23,7 @@ from quorate.wire.messages import MAIN_SHIFT, SUBS_MAX
 
 REVISION: Final = Struct(">QcQ")
 NUMBER: Final = Struct(">Q")
-_TOMBSTONE: Final = b"t"
+TOMBSTONE: Final = b"t"
 _VARINT_BYTES_MAX: Final = 5  # of the length of any blob: SQLite's limit is 2 GiB
 LEASE_ID_TAG, TTL_TAG, REMAINING_TAG = b"\x08", b"\x10", b"\x18"  # in etcd's leasepb.Lease
 
@@ -60,12 +60,12 @@ def etcd_file(connection: sqlite3.Connection, members: rpc_pb2.MemberListRespons
         [
             Bucket(b"key", list(leaves(connection.execute(_SIZES))), _History(connection).read),
             bucket_of(b"meta", _meta(marks, members)),
-            bucket_of(b"lease", _leases(connection)),
+            bucket_of(b"lease", leases(connection)),
             bucket_of(b"alarm", _alarms(connection)),
             bucket_of(b"members", {_member_key(one): _member(one) for one in members.members}),
             bucket_of(b"members_removed", {}),
             bucket_of(b"cluster", {}),
-            *(bucket_of(name, content) for name, content in _auth(connection).items()),
+            *(bucket_of(name, content) for name, content in auth(connection).items()),
             *moments_backup.buckets(connection),
             *v2_backup.buckets(connection),
         ]
@@ -91,7 +91,7 @@ class _History:
                 raise damaged(record)
             key = pack(record >> MAIN_SHIFT, b"_", record >> 1 & SUBS_MAX - 1)
             if record & 1:
-                keys.append(key + _TOMBSTONE)
+                keys.append(key + TOMBSTONE)
                 values.append(blob[start : start + key_field_bytes])
             else:
                 keys.append(key)
@@ -116,7 +116,7 @@ def _meta(marks: tuple[int, int, int, int, int], members: rpc_pb2.MemberListResp
     return content
 
 
-def _leases(connection: sqlite3.Connection) -> dict[bytes, bytes]:
+def leases(connection: sqlite3.Connection) -> dict[bytes, bytes]:
     """Leases by id: ID (1), TTL (2) and, if less time was left, RemainingTTL (3)."""
     rows = schema.opened(connection.execute("SELECT id, granted_ttl, remaining_ttl, crc FROM lease"))
     return {
@@ -136,7 +136,7 @@ def _alarms(connection: sqlite3.Connection) -> dict[bytes, bytes]:
     }
 
 
-def _auth(connection: sqlite3.Connection) -> dict[bytes, dict[bytes, bytes]]:
+def auth(connection: sqlite3.Connection) -> dict[bytes, dict[bytes, bytes]]:
     """Users, roles and whether auth is enabled. Tokens are left out, because etcd's members keep their own."""
     status = rpc_pb2.AuthStatusResponse(authRevision=1)
     content: dict[str, dict[bytes, bytes]] = {"user": {}, "role": {}, "token": {}}

@@ -33,6 +33,17 @@ def buckets(connection: sqlite3.Connection) -> list[Bucket]:
     return [Bucket(NAME, sizes, read)]
 
 
+def between(connection: sqlite3.Connection, after: int, last: int) -> list[tuple[int, bytes, bytes]]:
+    """Revision, key and value of the items that begin after one revision and up to another."""
+    if not moments.is_there(connection):
+        return []
+    rows = connection.execute("SELECT * FROM moment WHERE revision > ? AND revision <= ?", (after, last))
+    return [
+        (revision, _REVISION.pack(revision), _MOMENT.pack(unix_s, cause) + user)
+        for revision, unix_s, user, cause in schema.opened(rows)
+    ]
+
+
 def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Write the content of the bucket to a database without moments. struct.error if it is none of ours."""
     with schema.raised(path) as connection:

@@ -32,6 +32,8 @@ UNIT_BYTES: Final = 512  # a backup is a multiple of this size plus a digest; a 
 _BLOCK_BYTES: Final = 1 << 20
 _SQLITE_MAGIC: Final = b"SQLite format 3\0"
 _LIVE_KEYS: Final = "SELECT count(*) FROM (SELECT max(id) AS id FROM history GROUP BY key) WHERE id & 1 = 0"
+_DELETE_SUPERSEDED: Final = "DELETE FROM history WHERE id IN (SELECT prev FROM history WHERE id >= ? AND id < ?)"
+_DELETE_TOMBSTONES: Final = "DELETE FROM history WHERE id >= ? AND id < ? AND id & 1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +152,27 @@ def table_sizes(path: Path) -> list[TableSize]:
 def hash_of(path: Path, revision: int, compact_revision: int) -> int:
     """HashKV of a database or backup at a revision."""
     return hashkv.hash_kv(path, compact_revision, revision + 1 << MAIN_SHIFT)
+
+
+def finish_compaction(path: Path) -> None:
+    """Delete the records that a closed database has only for revisions below its compact revision, and shrink it.
+
+    A member would do so after its start, but until then they would count against its quota.
+    """
+    with closing(schema.open_writer(path)) as connection:
+        _, _, _, scheduled, finished = schema.marks(connection)
+        if finished == scheduled:
+            return
+        connection.execute("PRAGMA journal_mode = OFF")  # the caller deletes the file after a failure
+        connection.execute("PRAGMA cache_spill = ON")
+        connection.execute("BEGIN IMMEDIATE")
+        first = max(0, finished) << MAIN_SHIFT
+        connection.execute(_DELETE_SUPERSEDED, (first, scheduled + 1 << MAIN_SHIFT))
+        connection.execute(_DELETE_TOMBSTONES, (first, scheduled << MAIN_SHIFT))
+        connection.execute("UPDATE state SET finished_compact_revision = scheduled_compact_revision")
+        schema.seal(connection)
+        connection.execute("COMMIT")
+        connection.executescript("PRAGMA incremental_vacuum")
 
 
 def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool = False, cluster_id: int = 0) -> None:

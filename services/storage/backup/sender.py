@@ -29,6 +29,7 @@ from quorate.wire import system
 from quorate.wire.backups import SIZE
 
 if TYPE_CHECKING:
+    import sqlite3
     import subprocess
 
 BEGUN: Final = b"begun\n"
@@ -81,8 +82,6 @@ def _ended(process: subprocess.Popen[bytes], note_damage: Callable[[str], None])
 
 def main(database: Path, target: str, members: rpc_pb2.MemberListResponse) -> None:
     """Read the database and send the backup: the main function of the process."""
-    from hashlib import sha256  # loads OpenSSL, which the process that starts this one does not need
-
     with socket.socket(socket.AF_UNIX) as stream:
         stream.connect(target)
         connection = schema.open_reader(database)
@@ -90,23 +89,32 @@ def main(database: Path, target: str, members: rpc_pb2.MemberListResponse) -> No
         schema.marks(connection)  # the transaction begins with the first read
         sys.stdout.buffer.write(BEGUN)
         sys.stdout.close()
-        file = etcd_file(connection, members)
-        digest = sha256()
+        send(stream, connection, database, members)
 
-        def pieces() -> Iterator[bytes]:
-            yield SIZE.pack(file.size_bytes)
-            for piece in file.pages():
-                digest.update(piece)
-                yield piece
-            connection.close()
-            yield digest.digest()
 
-        wal = schema.wal_of(database)
-        growth_bytes = int(os.environ.get(WAL_VARIABLE, WAL_BYTES_MAX))
-        wal_bytes_max = min(_size(wal), growth_bytes) + growth_bytes  # backups in a row must not add up
-        rest = _send_while(stream, pieces(), lambda: _size(wal) <= wal_bytes_max)
-        if rest is not None:
-            _send_from_file(stream, rest, database.parent, file.size_bytes + growth_bytes)
+def send(
+    stream: socket.socket, connection: sqlite3.Connection, database: Path, members: rpc_pb2.MemberListResponse
+) -> None:
+    """Send the state of the connection's transaction. The connection is closed as soon as everything is read."""
+    from hashlib import sha256  # loads OpenSSL, which the process that starts this one does not need
+
+    file = etcd_file(connection, members)
+    digest = sha256()
+
+    def pieces() -> Iterator[bytes]:
+        yield SIZE.pack(file.size_bytes)
+        for piece in file.pages():
+            digest.update(piece)
+            yield piece
+        connection.close()
+        yield digest.digest()
+
+    wal = schema.wal_of(database)
+    growth_bytes = int(os.environ.get(WAL_VARIABLE, WAL_BYTES_MAX))
+    wal_bytes_max = min(_size(wal), growth_bytes) + growth_bytes  # backups in a row must not add up
+    rest = _send_while(stream, pieces(), lambda: _size(wal) <= wal_bytes_max)
+    if rest is not None:
+        _send_from_file(stream, rest, database.parent, file.size_bytes + growth_bytes)
 
 
 def _send_while(stream: socket.socket, pieces: Iterator[bytes], may_wait: Callable[[], bool]) -> Iterator[bytes] | None:

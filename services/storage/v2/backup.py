@@ -30,7 +30,7 @@ def buckets(connection: sqlite3.Connection) -> list[Bucket]:
     if not tables.are_used(connection):
         return []
     sizes = chain([(_NUMBER.size, _NUMBER.size)], connection.execute(_SIZES))
-    content = _content(connection)
+    content = items(connection)
 
     def read(count: int) -> tuple[list[bytes], list[bytes]]:
         some = list(islice(content, count))
@@ -39,7 +39,8 @@ def buckets(connection: sqlite3.Connection) -> list[Bucket]:
     return [Bucket(NAME, list(leaves(sizes)), read)]
 
 
-def _content(connection: sqlite3.Connection) -> Iterator[tuple[bytes, bytes]]:
+def items(connection: sqlite3.Connection) -> Iterator[tuple[bytes, bytes]]:
+    """The keys and values of the bucket, in order. Call it only if the v2 API was used."""
     for _, index, *_ in schema.opened(connection.execute("SELECT * FROM v2_state")):
         yield _NUMBER.pack(ROOT), _NUMBER.pack(index)
     rows = schema.opened(connection.execute("SELECT * FROM v2_node ORDER BY number"))
