@@ -63,3 +63,12 @@ groups:
         expr: increase(quorate_service_restarts_total[15m]) > 2
         annotations:
           summary: "{{ $labels.service }} of {{ $labels.instance }} was restarted {{ $value | humanize }} times in 15 minutes: read the log"
+      - alert: BackupLags
+        expr: quorate_backup_age_seconds > 60
+        for: 5m
+        annotations:
+          summary: "the backup of {{ $labels.instance }} lacks the last {{ $value | humanizeDuration }}: /v1/status has the reason"
+      - alert: BackupDamaged
+        expr: quorate_backup_verification_failed == 1
+        annotations:
+          summary: "the backup of {{ $labels.instance }} failed its verification: run quoratectl backup verify"

@@ -167,6 +167,10 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
     Sampler(ring, lifecycle.worker_number())
     if config.enable_v2 and lifecycle.worker_number() == 0:
         warn_of_v2(ring, calls)
+    if config.backup_to and lifecycle.worker_number() == 0:
+        from quorate.api import backups
+
+        backups.serve_confirmations(config.run_path, this_node)
 
     async def v2_is_open() -> bool:
         from quorate.api.http.v2.assembly import is_open
@@ -234,7 +238,12 @@ def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) 
         if starts and ledger is None:  # without a board, restarts are not noticed
             ledger = page.Ledger(config.run_path / LEDGER_FILE)
         own = Report(metrics().text(), program, starts.get(program, 0))
-        return page.merge([own, *others], ledger) + page.restarts(starts)
+        text = page.merge([own, *others], ledger) + page.restarts(starts)
+        if config.backup_to:
+            from quorate.api import backups
+
+            text += backups.metrics(config.run_path, time.time())
+        return text
 
     return scrape
 

@@ -73,6 +73,11 @@ export const en = {
   "will.added": "comes back", "will.changed": "is changed back", "will.deleted": "is deleted", withOthers: "with {n} other key|with {n} other keys",
   without: "without {key}", working: "Working…", writes: "writes", yes: "Yes", youAre: "You are signed in as {name}.",
   yours: "Your change on top of it",
+  backup: "Backup", backupFrom: "From", backupFull: "The newest full backup is of {time} and has {size}.",
+  backupHint: "quorateutl restore brings back any moment of these periods.", backupNone: "This cluster has no backup in {target} yet.",
+  backupNow: "Full backup now", backupRevisions: "Revisions", backupSound: "Revision {revision} was restored on trial, and all {n} files are intact.",
+  backupState: "{member} ships all changes to {target}, at most {age} behind.", backupStored: "Revision {revision} is stored.", backupTo: "To",
+  backupVerified: "Last verified: {time}.", backupVerify: "Verify",
   "problem.dot-name": "A browser cannot address the names . and ..: use quoratectl.",
   "problem.unreachable": "This member does not answer.",
 };

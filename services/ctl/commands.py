@@ -18,7 +18,6 @@ from quorate.node.settings.spelling import meant
 
 PROGRAM: Final = "quoratectl"
 OF_V2: Final = {  # commands of etcdctl for the v2 API, and of other programs -> today's
-    "backup": "snapshot save",
     "cluster-health": "endpoint health --cluster",
     "delete": "del",
     "exec-watch": "watch",

@@ -37,6 +37,7 @@ SECTIONS: Final = {  # heading of the help -> command -> (module:attribute, one 
     },
     "Cluster maintenance commands": {
         "alarm": ("quorate.ctl.admin.alarm:alarm", "Alarm related commands"),
+        "backup": ("quorate.ctl.admin.backup:backup", "Lists, makes and verifies continuous backups"),
         "defrag": ("quorate.ctl.admin.maintenance:defrag", "Gives free space of the members' databases back"),
         "downgrade": ("quorate.ctl.admin.maintenance:downgrade", "Prepares the cluster for an older version"),
         "endpoint": ("quorate.ctl.admin.endpoint:endpoint", "Endpoint related commands"),

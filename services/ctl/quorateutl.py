@@ -8,6 +8,7 @@ from quorate.ctl.commands import FileGroup
 from quorate.ctl.completion import offline_completion
 from quorate.ctl.files.backup import hashkv, snapshot, tables, version
 from quorate.ctl.files.certificates import cert
+from quorate.ctl.files.continuous import restore_command
 from quorate.ctl.files.offline import defrag, migrate
 from quorate.ctl.importer.command import import_command
 from quorate.node.settings.cobra import help_of
@@ -27,6 +28,7 @@ def help_command(words: tuple[str, ...]) -> None:
 
 for command in (cert, offline_completion, defrag, hashkv, import_command, migrate, snapshot, tables, version):
     main.add_command(command)
+main.add_command(restore_command)
 
 if __name__ == "__main__":
     main()

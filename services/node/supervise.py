@@ -2,7 +2,8 @@
 
 - The log lines of the services go to the node's own stderr (or stdout, if --log-outputs says so).
 - A service that left a sentence in the run directory ends the node: exit 1, the sentence last.
-- A service that crashes repeatedly ends the node too; systemd or Docker then decides about a restart.
+- A service that crashes repeatedly ends the node too; systemd or Docker then decides about a restart. The backup
+  process is the exception: it is started again for ever.
 - A service that hangs is killed and started again (`launcher/watchdog.py`).
 - SIGTERM and SIGINT stop the services in order; then the process ends by that signal, as etcd does (0 as process 1).
 - The run directory is removed however the node ends by itself.
@@ -32,6 +33,7 @@ from quorate.node.launcher import run_directory, succession
 from quorate.node.launcher.outlet import Outlet
 from quorate.node.launcher.watchdog import Watchdog
 from quorate.node.places import (
+    BACKUPS_VARIABLE,
     CONFIG_VARIABLE,
     FATAL_FILE,
     LEDGER_FILE,
@@ -186,7 +188,7 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
             self._log.warn("service ended; starting it again", service=name, ending=self._ending)
 
     def _gave_up(self, event: Any) -> None:
-        if self.options.mood == SupervisorStates.RUNNING:
+        if self.options.mood == SupervisorStates.RUNNING and event.process.config.name not in board.OPTIONAL:
             self._end(f"service {event.process.config.name} does not stay up")
 
     def _end(self, sentence: str) -> None:
@@ -243,6 +245,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
     if "%" in str(run_path):  # supervisor would expand % in values, and print the environment in its error message
         os.environ[RUN_DIR_VARIABLE] = f"/proc/self/fd/{directory}"
     (run_path / LEDGER_FILE).unlink(missing_ok=True)  # it refers to the starts on the last board
+    os.environ[BACKUPS_VARIABLE] = "1" if getattr(config, "backup_to", "") else "0"  # absent from older settings
     options = ServerOptions()
     options.realize(["-n", "-s", "-c", sys.argv[1]], doc=__doc__)
     options.first = True

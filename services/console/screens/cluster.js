@@ -7,6 +7,7 @@ import { api, curl, get } from "../api.js";
 import { named } from "../names.js";
 import { address } from "../route.js";
 import { Name, Text } from "../visible.js";
+import { Backups } from "./backups.js";
 import { Flames } from "./flames.js";
 import { Graphs } from "./graphs.js";
 
@@ -85,6 +86,7 @@ export function Cluster({ me, children }) {
       </div>`)}</div>
       <${Curl} line=${curl("GET", "/processes")} />
     </section>`}
+    ${me.root && hasLeader && status.data.backup_age_s !== undefined && html`<${Backups} mayManage=${mayManage} reloadStatus=${reload} />`}
     ${isKnown && status.data && html`<${Space} status=${status.data} mayManage=${mayManage} reload=${reload} open=${setDialog} />`}
     ${isKnown && hasLeader && html`<${Hot} />`}
     ${dialog}

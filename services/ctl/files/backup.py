@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import sqlite3
 import sys
@@ -14,6 +15,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from quorate.consensus.members.membership import Meta
 from quorate.ctl import go_text
 from quorate.ctl.commands import FileCommand, FileGroup, version_text
 from quorate.ctl.files import etcd_file, first_page
@@ -22,7 +24,7 @@ from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.ctl.output.table import box
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import flags
-from quorate.node.settings.config import Config
+from quorate.node.settings.config import DEFAULT_PEER_URL, Config
 from quorate.storage.backup import restoration
 from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
@@ -74,6 +76,8 @@ def file_command(function: F) -> F:
         chosen = (context.find_root().obj or {}).get("write_out") or "simple"
         if chosen not in FORMATS:
             raise BadFormat(f"unsupported output format {chosen}")
+        if Path(files[0], "v1").is_dir() or files[0].startswith("s3://"):
+            raise click.ClickException(f"{files[0]} is a continuous backup: use `quorateutl restore`")
         if Path(files[0]).is_dir():
             raise click.ClickException(
                 f"{files[0]} is a directory; the database of a member is DATA-DIR/member/snap/db"
@@ -148,42 +152,57 @@ def status_of(file: Path) -> Status:
     return Status(crc, contents.revision, contents.live_keys, size_bytes, STORAGE_VERSION)
 
 
-@snapshot.command("restore")
-@click.option("--data-dir", default="", help="Where the member's data go; default is <name>.etcd.")
-@click.option("--wal-dir", default="", help="Where the member's log goes; default is inside the data directory.")
-@click.option("--name", default="default", show_default=True, help="Name of the member.")
-@click.option("--initial-cluster", default="default=http://localhost:2380", show_default=True, help="All new members.")
-@click.option("--initial-cluster-token", default="etcd-cluster", show_default=True, help="Tells clusters apart.")
-@click.option("--initial-advertise-peer-urls", default="http://localhost:2380", show_default=True, help="Of this one.")
-@click.option("--skip-hash-check", is_flag=True, help="Take files without a digest, as copied from a data directory.")
-@click.option("--bump-revision", default=0, type=click.IntRange(0), help="Raise the revision by so much.")
-@click.option("--mark-compacted", is_flag=True, help="Compact everything up to the raised revision.")
-@click.option("--initial-memory-map-size", default=0, hidden=True)
-@file_command
-def restore_command(
-    file: Path,
-    _write_out: str,
-    *,
-    skip_hash_check: bool,
-    bump_revision: int,
-    mark_compacted: bool,
-    initial_memory_map_size: int,
-    **settings: str,
-) -> None:
-    """Make the data directory of one member of a new cluster."""
-    if bool(bump_revision) != mark_compacted:
+_MEMBER_OPTIONS: Final = (
+    click.option("--data-dir", default="", help="Where the member's data go; default is <name>.etcd."),
+    click.option("--wal-dir", default="", help="Where the member's log goes; default is inside the data directory."),
+    click.option("--name", default="default", show_default=True, help="Name of the member."),
+    click.option(
+        "--initial-cluster", default=f"default={DEFAULT_PEER_URL}", show_default=True, help="All new members."
+    ),
+    click.option("--initial-cluster-token", default="etcd-cluster", show_default=True, help="Tells clusters apart."),
+    click.option("--initial-advertise-peer-urls", default=DEFAULT_PEER_URL, show_default=True, help="Of this one."),
+    click.option("--bump-revision", default=0, type=click.IntRange(0), help="Raise the revision by so much."),
+    click.option("--mark-compacted", is_flag=True, help="Compact everything up to the raised revision."),
+)
+
+
+def member_options(function: F) -> F:
+    """Give a command the flags that describe a restored member; `member_settings` reads them."""
+    for option in reversed(_MEMBER_OPTIONS):
+        function = option(function)
+    return function
+
+
+def member_settings(given: dict[str, Any]) -> tuple[Config, RestoreOptions]:
+    """BadArguments for invalid flags."""
+    settings = dict(given)
+    options = RestoreOptions(*(settings.pop(field.name, False) for field in dataclasses.fields(RestoreOptions)))
+    if bool(options.bump_revision) != options.mark_compacted:
         raise BadArguments("--mark-compacted required if --revision-bump > 0")
     try:
         urls = flags.read_urls(settings.pop("initial_advertise_peer_urls"), may_be_empty=False)
         settings["initial_cluster"] = flags.members_text(flags.read_members(settings["initial_cluster"]))
-        config = Config(initial_advertise_peer_urls=urls, **settings)  # type: ignore[arg-type]
+        return Config(initial_advertise_peer_urls=urls, **settings), options
     except ValueError as error:
         raise BadArguments(str(error)) from error
-    log_line("restoring snapshot", path=str(file), data_dir=config.data_dir)
-    meta = restore(_checked(file), config, RestoreOptions(skip_hash_check, bump_revision, mark_compacted))
+
+
+def log_members(meta: Meta) -> None:
     for member in meta.membership.ordered():
         peer_urls = list(member.peer_urls)
         log_line("added member", cluster_id=f"{meta.membership.cluster_id:x}", id=f"{member.id:x}", peer_urls=peer_urls)
+
+
+@snapshot.command("restore")
+@member_options
+@click.option("--skip-hash-check", is_flag=True, help="Take files without a digest, as copied from a data directory.")
+@click.option("--initial-memory-map-size", default=0, hidden=True, expose_value=False)
+@file_command
+def restore_command(file: Path, _write_out: str, **settings: Any) -> None:
+    """Make the data directory of one member of a new cluster."""
+    config, options = member_settings(settings)
+    log_line("restoring snapshot", path=str(file), data_dir=config.data_dir)
+    log_members(restore(_checked(file), config, options))
     log_line("restored snapshot", path=str(file), data_dir=config.data_dir)
 
 

@@ -132,6 +132,22 @@ def check_extras(config: Config) -> None:
     """Check that the packages of optional features are installed."""
     if config.enable_distributed_tracing and not all(map(_is_installed, TRACING.values())):
         raise OperatorError(f"--enable-distributed-tracing needs further packages: pip install {' '.join(TRACING)}")
+    if config.backup_to:
+        _check_backup(config)
+
+
+def _check_backup(config: Config) -> None:
+    """The target itself is not checked: a member has to start without it."""
+    from quorate.node import backups
+
+    flag = "--backup-to"
+    try:
+        backups.check_packages(backups.address_of(config.backup_to))
+        if config.backup_key_file:
+            flag = "--backup-key-file"
+            backups.secret_keys(Path(config.backup_key_file))
+    except ValueError as error:
+        raise OperatorError(f"{flag}: {error}") from None
 
 
 def _is_installed(module: str) -> bool:

@@ -21,9 +21,10 @@ from quorate.node.places import LOCK_FILE, RUN_LINK, RUN_NAME
 
 BYTES_MAX: Final = 107 - len("/supervisor.sock.4194304")  # a socket path may have 107; 4194304 is the largest pid
 _DERIVED: Final = re.compile(rf"quorate-\d+-[0-9a-f]{{12}}|{re.escape(RUN_NAME)}")
-_PARTS: Final = "watch|storage|consensus|api"
+_PARTS: Final = "watch|storage|consensus|api|backup"
 _OURS: Final = re.compile(
-    r"fatal|(notify|calls)\.sock|counters\.json|config\.(json|draft)|supervisor\.sock(\.\d+)?|supervisord\.(pid|log(\.\d+)?)"
+    r"fatal|(notify|calls|member|backup)\.sock|counters\.json|(config|backup)\.(json|draft)"
+    r"|supervisor\.sock(\.\d+)?|supervisord\.(pid|log(\.\d+)?)"
     rf"|({_PARTS})\.\d+\.(sock|lane|profile)|({_PARTS})(-\d+)?\.log(\.\d+)?|b\d+\.\d+"
 )
 

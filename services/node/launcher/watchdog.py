@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.node import logs
-from quorate.node.process.board import PROGRAMS, Board
+from quorate.node.process.board import OPTIONAL, PROGRAMS, Board
 
 CHECK_S: Final = 0.9  # least time between two checks; an idle supervisor wakes once a second
 STEP_S_MAX: Final = 1.5  # counted between two checks; a longer time means that supervisor did not run
@@ -113,7 +113,7 @@ class Watchdog:
             elif pid:
                 self._measure(watched, slot, step_s)
                 self._judge(watched, program)
-            self._board.mark(slot, is_hung=watched.is_hung)
+            self._board.mark(slot, is_hung=watched.is_hung and program not in OPTIONAL)
 
     def _measure(self, watched: Watched, slot: int, step_s: float) -> None:
         if self._board.consume_beat(slot):

@@ -22,8 +22,13 @@ NAME: Final = "quorate-board"
 HANGS: Final = "does not respond"  # the end of `hang_message`
 BYTES: Final = 4096
 API_WORKERS_MAX: Final = 64
+OPTIONAL: Final = ("backup",)  # programs without which the node is healthy
 # The programs of supervisord.conf. The position of a name is its slot.
-PROGRAMS: Final = ("consensus", "storage", "watch", "api", *(f"api-{number}" for number in range(1, API_WORKERS_MAX)))
+PROGRAMS: Final = (
+    *("consensus", "storage", "watch", "api"),
+    *(f"api-{number}" for number in range(1, API_WORKERS_MAX)),
+    *OPTIONAL,
+)
 
 _SILENT, _BEATING, _HUNG = 0, 1, 2  # the byte at the offset of a slot; the service writes only _BEATING
 _JOINED_AT: Final = 255

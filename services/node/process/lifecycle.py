@@ -200,8 +200,12 @@ def _end_with_parent() -> None:
     """
     if "SUPERVISOR_ENABLED" not in os.environ or not sys.platform.startswith("linux"):
         return
+    end_with(int(os.environ.get(SUPERVISOR_PID_VARIABLE, "0")))
+
+
+def end_with(parent: int) -> None:
+    """Make the kernel kill this process when its parent dies; at once if that is no longer `parent`, unless it is 0."""
     set_parent_death_signal = 1  # PR_SET_PDEATHSIG of linux/prctl.h
-    supervisor = int(os.environ.get(SUPERVISOR_PID_VARIABLE, "0"))
     ctypes.CDLL(None).prctl(set_parent_death_signal, signal.SIGKILL)
-    if supervisor and os.getppid() != supervisor:
+    if parent and os.getppid() != parent:
         os.kill(os.getpid(), signal.SIGKILL)

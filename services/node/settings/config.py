@@ -289,6 +289,12 @@ class Quorate:
     )
     record_changes: bool = flag(False, "Record the user and the time of each change. All members have to know this.")
     console: str = flag("on", "What browsers may do at /console/: 'on', 'read-only', or 'off' for no console.")
+    backup_to: str = flag("", "Directory or s3://bucket/prefix that gets full backups and all changes between them.")
+    backup_key_file: str = flag("", "File of age-keygen; the backup is encrypted with its first key.")
+    backup_full_interval: Duration = flag(86_400_000, "Longest time between two full backups.")
+    backup_retention: Duration = flag(604_800_000, "Every moment of this time can be restored.")
+    backup_keep: Annotated[int, Bounds(1)] = flag(2, "Full backups that are kept whatever their age.")
+    backup_verify_interval: Duration = flag(86_400_000, "Time between two trial restores of the backup; 0: never.")
 
 
 @dataclass(frozen=True, kw_only=True)

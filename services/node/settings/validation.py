@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import os
 import re
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
 
 from quorate.node.listen_sockets import EVERYWHERE
@@ -17,6 +19,7 @@ from quorate.node.settings.go_values import duration_ns, duration_text
 
 ELECTION_TIMEOUT_MS_MAX: Final = 50_000
 WATCH_PROGRESS_MS_MIN: Final = 100
+FULL_INTERVAL_MS_MIN: Final = 1000
 REQUEST_BYTES_RECOMMENDED: Final = 10 * 1024 * 1024
 QUOTA_BYTES_RECOMMENDED: Final = 8 * 1024**3
 WITHOUT_EFFECT: Final = {  # attribute -> why changing it has no effect
@@ -320,6 +323,26 @@ def _browsers(config: Config) -> None:
         raise Invalid(f'--console has to be "on", "read-only" or "off", not "{config.console}"')
 
 
+def _backup(config: Config) -> None:
+    if not config.backup_to:
+        if config.backup_key_file:
+            raise Invalid("--backup-key-file needs --backup-to")
+        return
+    from quorate.node.backups import address_of
+
+    try:
+        address = address_of(config.backup_to)
+    except ValueError as error:
+        raise Invalid(f"--backup-to: {error}") from None
+    if isinstance(address, Path) and Path(os.path.realpath(address)).is_relative_to(os.path.realpath(config.data_dir)):
+        raise Invalid("--backup-to lies in the data directory and would be lost with it: name a place on another disk")
+    if config.backup_full_interval < FULL_INTERVAL_MS_MIN:
+        raise Invalid("--backup-full-interval has to be at least 1s")
+    for name in ("backup_retention", "backup_verify_interval"):
+        if getattr(config, name) < 0:
+            raise Invalid(f"--{flags.NAMES[name]} cannot be negative")
+
+
 CHECKS: Final[tuple[Callable[[Config], None], ...]] = (
     _logging,
     _binding,
@@ -335,6 +358,7 @@ CHECKS: Final[tuple[Callable[[Config], None], ...]] = (
     _watching,
     _words,
     _browsers,
+    _backup,
 )
 
 

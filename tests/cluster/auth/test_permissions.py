@@ -238,7 +238,7 @@ def test_every_stream_needs_its_documented_permission(guarded: Guarded, way: Way
     "service",
     [
         "storage",
-        pytest.param("api", marks=pytest.mark.thorough),
+        "api",
         pytest.param("consensus", marks=pytest.mark.thorough),
         pytest.param("watch", marks=pytest.mark.thorough),
     ],

@@ -13,12 +13,12 @@ MADE_BY_PROMETHEUS = {"up"}
 FUNCTIONS = {"increase", "rate", "histogram_quantile"}
 
 
-def test_every_metric_of_the_alerts_exists() -> None:
+def test_every_metric_of_the_alerts_exists(tmp_path: Path) -> None:
     rules = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
     assert len({rule["alert"] for rule in rules}) == len(rules)
     without_details = [re.sub(r"\{.*?\}|\[.*?\]", "", rule["expr"]) for rule in rules]
     used = {name for text in without_details for name in re.findall(r"[a-z_]{2,}", text)} - FUNCTIONS
-    with quorate_cluster(1, "--auto-tls") as cluster:
+    with quorate_cluster(1, "--auto-tls", f"--backup-to={tmp_path}") as cluster:
         url = f"http://{cluster.nodes[0].endpoint}/metrics"
         page = urllib.request.urlopen(url, timeout=20).read().decode()
     shown = set(re.findall(r"^# TYPE (\w+) ", page, re.MULTILINE))

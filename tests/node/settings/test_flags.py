@@ -143,9 +143,10 @@ def test_every_flag_of_etcd_is_known_and_takes_a_value(name: str) -> None:
     assert parse_arguments([f"--{name}={sample_of(name)}"]).values == {name: sample_of(name)}
 
 
-def test_only_four_flags_are_not_etcds() -> None:
+def test_only_these_flags_are_not_etcds() -> None:
     of_older_releases = {"enable-v2", "experimental-enable-v2v3"}
     own = {"run-dir", "api-workers", "console", "record-changes", "wait-cluster-ready-timeout"}
+    own |= {f"backup-{name}" for name in ("to", "key-file", "full-interval", "retention", "keep", "verify-interval")}
     assert set(FLAGS) - set(ETCD_FLAGS) - of_older_releases == own
 
 

@@ -191,7 +191,7 @@ SERVICES = Path(validation.__file__).parents[2]
 READERS = [
     *(
         path
-        for service in ("api", "consensus", "discovery", "storage", "watch")
+        for service in ("api", "backup", "consensus", "discovery", "storage", "watch")
         for path in (SERVICES / service).rglob("*.py")
     ),
     *(SERVICES / "node" / name for name in ("process/lifecycle.py", "logs.py", "supervise.py", "tls/policy.py")),

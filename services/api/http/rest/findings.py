@@ -8,6 +8,7 @@ from typing import Final, Literal
 from pydantic import Field
 
 from quorate.api.http.rest.models import Model
+from quorate.node.backups import State
 from quorate.node.process import board
 from quorate.proto import rpc_pb2 as rpc
 
@@ -19,6 +20,7 @@ FAR_BEHIND: Final = 1000  # entries
 QUOTA_SHARE: Final = 0.8
 FREE_SHARE: Final = 0.5
 FREE_BYTES: Final = 100 * 1024 * 1024  # less is not worth reporting
+BACKUP_AGE_S: Final = 30.0  # a takeover needs up to ten
 _ORDER: Final[dict[Level, int]] = {"bad": 0, "warning": 1, "good": 2, "note": 3}
 _FIGURES: Final = {
     "puts": "etcd_mvcc_put_total",
@@ -97,9 +99,10 @@ def diagnose(
     samples: Samples,
     users_checked: bool,
     v2_is_open: bool = False,
+    further: Iterable[Finding] = (),
 ) -> list[Finding]:
     """All findings. The first is the verdict: the worst fault, or that there is none."""
-    found = [*_cluster(status, members), *_alarms(status), *_disk(status, samples)]
+    found = [*_cluster(status, members), *_alarms(status), *_disk(status, samples), *further]
     if users_checked and v2_is_open:
         text = (
             "/v2 accepts writes without a login, and they can fill the quota: restrict its guests or drop --enable-v2"
@@ -121,6 +124,20 @@ def diagnose(
         text = "users are not checked: everybody who reaches this port may read and write everything"
         found.append(Finding(level="note", type="open", text=text))
     return sorted(found, key=lambda each: _ORDER[each.level])
+
+
+def of_backup(state: State, age_s: float) -> Iterable[Finding]:
+    """The faults of the continuous backup."""
+    reason = state.problem or "see the log of the backup process"
+    if age_s > BACKUP_AGE_S:
+        lack = f"the backup lacks the last {age_s:,.0f} s" if state.covered_at else "there is no backup yet"
+        facts: dict[str, str | int | float] = {"seconds": round(age_s), "error": reason}
+        yield Finding(level="warning", type="backup-old", text=f"{lack}: {reason}", facts=facts)
+    elif state.problem:
+        yield Finding(level="warning", type="backup-fails", text=f"the backup fails: {reason}", facts={"error": reason})
+    if error := state.verification_problem:
+        text = f"the backup failed its last verification: {error}"
+        yield Finding(level="warning", type="backup-damaged", text=text, facts={"error": error})
 
 
 def may_lose(members: Sequence[Member]) -> int | None:

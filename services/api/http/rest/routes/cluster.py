@@ -20,6 +20,8 @@ from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.api.metrics import activity
+from quorate.node.backups import State
+from quorate.node.settings.config import Config
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -71,6 +73,9 @@ class Status(Model):
     quota_bytes: int = Field(description="Size at which writes are rejected; 0: no limit.")
     may_lose: int | None = Field(
         default=None, description="Further members that may fail; negative if this member reaches no majority."
+    )
+    backup_age_s: float | None = Field(
+        default=None, description="Seconds of changes that the backup may lack; missing without `--backup-to`."
     )
     findings: list[Finding] = Field(description="Faults and notes. The first is the verdict.")
     figures: dict[str, float] = Field(description="Counters and averages since the processes started.")
@@ -150,6 +155,7 @@ async def read_status(store: Reader) -> Status:
     )
     members = _members(status, listed, samples)
     users_checked = rights is None or rights.grants.enabled
+    backup_age_s, of_backup = await asyncio.to_thread(_backup, store.services.config)
     return Status(
         member=f"{status.header.member_id:x}",
         name=next((member.name for member in members.members if member.this), ""),
@@ -163,7 +169,8 @@ async def read_status(store: Reader) -> Status:
         db_bytes_in_use=status.dbSizeInUse,
         quota_bytes=status.dbSizeQuota,
         may_lose=findings.may_lose(members.members),
-        findings=findings.diagnose(status, members.members, samples, users_checked, bool(is_open and tree)),
+        findings=findings.diagnose(status, members.members, samples, users_checked, bool(is_open and tree), of_backup),
+        backup_age_s=backup_age_s,
         figures=findings.figures(samples),
     )
 
@@ -206,6 +213,14 @@ async def _add_report(store: Store, member: Member) -> None:
         report = await peers.report(config, member.id, member.peer_urls[0])
         if report is not None:
             member.version, member.db_bytes = report.version, report.db_bytes
+
+
+def _backup(config: Config | None) -> tuple[float | None, list[Finding]]:
+    if config is None or not config.backup_to:
+        return None, []
+    state = State.load(config.run_path)
+    age_s = state.age_s(config.run_path, time.time())
+    return round(age_s, 1), list(findings.of_backup(state, age_s))
 
 
 async def _samples(store: Store) -> Samples:

@@ -7,6 +7,7 @@ from fastapi.routing import APIRoute
 
 from quorate.api.http.rest.routes import (
     access,
+    backups,
     browse,
     cluster,
     keys,
@@ -20,7 +21,20 @@ from quorate.api.http.rest.routes import (
 )
 
 PREFIX: Final = "/v1"
-MODULES: Final = (keys, transactions, watch, browse, undo, leases, locks, cluster, processes, maintenance, access)
+MODULES: Final = (
+    keys,
+    transactions,
+    watch,
+    browse,
+    undo,
+    leases,
+    locks,
+    cluster,
+    processes,
+    maintenance,
+    backups,
+    access,
+)
 TAGS: Final = [
     {"name": keys.TAG, "description": "Keys as text, for people with curl."},
     {"name": browse.TAG, "description": "Folders, searches, histories, differences, and what fills the store."},

@@ -1,0 +1,95 @@
+"""PROCESS backup. The main thread only reads the database's marks, so it never waits for the target."""
+
+from __future__ import annotations
+
+import os
+from concurrent.futures import wait
+from contextlib import suppress
+from functools import partial
+from random import Random
+from threading import Event
+from typing import Any, Final
+
+import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
+from quorate.backup import api_link, catalog
+from quorate.backup.archive import Archive, full_name
+from quorate.backup.jobs import in_background
+from quorate.backup.shipper import Shipper, Surroundings
+from quorate.backup.sightings import Sightings
+from quorate.backup.verifier import Verifier
+from quorate.node.backups import State
+from quorate.node.process import board, lifecycle
+from quorate.node.settings.config import Config
+from quorate.storage.backup.changes import Source, Unreadable
+from quorate.storage.backup.sender import NICENESS
+from quorate.wire import system
+
+TURN_S: Final = 0.1  # the resolution of times in the backup
+TURN_S_MAX: Final = 1.0
+REST_SHARE: Final = 10  # the pause after a turn is at least this many times its processor time
+FINISH_S: Final = 3.0  # for the last piece; supervisor waits five
+
+
+def main(config: Config) -> None:
+    os.nice(NICENESS)
+    stop = Event()
+    lifecycle.on_stop(stop.set)
+    try:
+        archive = Archive.of(config)
+    except ValueError as error:  # the key file has changed since the node's start
+        State(problem=str(error)).save(config.run_path)
+        raise lifecycle.StartAgain(str(error)) from error
+    confirm = partial(api_link.confirm, config.run_path)
+    while (confirmed := confirm()) is None:  # until then, the database may be one that storage is about to reject
+        board.beat()
+        if stop.wait(TURN_S):
+            return
+    sightings = Sightings()
+    around = Surroundings(confirmed[0].header.cluster_id, confirm, Random())  # noqa: S311 - no secret
+    shipper = Shipper(config, archive, sightings, around)
+    verifier = Verifier(config, archive, shipper)
+    commands: api_link.Commands = {
+        "list": partial(listed, archive),
+        "now": partial(made, shipper),
+        "verify": verifier.verify,
+    }
+    shipping = in_background(partial(ship, shipper, stop))
+    serving = in_background(partial(api_link.serve, config.run_path, commands))
+    source, saved = Source(config.database_path), ""
+    while not stop.wait(TURN_S):
+        board.beat()
+        with suppress(Unreadable):  # the shipper reports it
+            revision = source.marks().revision
+            sightings.note(int(system.clock.time() * 1000), revision)
+        if saved != (saved := repr(shipper.state)):
+            shipper.state.save(config.run_path)
+        verifier.maybe_start()
+        for job in (shipping, serving):
+            if job.done():
+                job.result()
+    source.close()
+    wait([shipping], FINISH_S)
+
+
+def ship(shipper: Shipper, stop: Event) -> None:
+    pause_s = 0.0
+    while not stop.wait(pause_s):
+        began_s = system.clock.thread_time()
+        shipper.turn()
+        spent_s = system.clock.thread_time() - began_s
+        pause_s = min(TURN_S_MAX, spent_s if shipper.is_behind else max(TURN_S, REST_SHARE * spent_s))
+    system.clock.sleep(TURN_S)  # storage commits its last rows
+    shipper.finish()
+
+
+def listed(archive: Archive) -> dict[str, Any]:
+    return {"histories": [history.described() for history in catalog.histories(archive, {})]}
+
+
+def made(shipper: Shipper) -> dict[str, Any]:
+    first = shipper.request_full().result()
+    return {**catalog.state_of(first), "file": full_name(first.history, first.segment)}
+
+
+if __name__ == "__main__":
+    lifecycle.run("backup", main)

@@ -1,0 +1,193 @@
+"""The moments that an archive can restore, and the files that a restore of one of them reads.
+
+A catalog reads only the first and the last piece of each segment. Its user reports other damaged files to it (`bad`),
+and gets a catalog without them: a restore then takes another way, or says how far it can go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from quorate.backup.archive import Archive, BadFile, Locked, cluster_of, full_name, piece_name
+from quorate.backup.pieces import Header
+
+
+class Point(NamedTuple):
+    """A moment: a time, or the last state with a revision, or with neither the newest state."""
+
+    time_ms: int | None = None
+    revision: int | None = None
+
+    def includes(self, time_ms: int, revision: int) -> bool:
+        """Whether a state is at or before this moment."""
+        is_early = self.time_ms is None or time_ms <= self.time_ms
+        return is_early and (self.revision is None or revision <= self.revision)
+
+
+@dataclass(frozen=True, slots=True)
+class Segment:
+    """The part of a segment that can be restored."""
+
+    first: Header
+    last: Header
+    full_bytes: int | None  # None without a usable full backup
+    parent: Segment | None  # None unless the parent piece can be restored
+
+    def covers(self, point: Point) -> bool:
+        if point.time_ms is not None:
+            return self.first.time_ms <= point.time_ms <= self.last.time_ms
+        return point.revision is None or self.first.position.revision <= point.revision <= self.last.position.revision
+
+    def way(self) -> tuple[Header, list[tuple[str, int]]]:
+        """Piece 0 of the nearest full backup, and segment and number of all pieces from there to this segment's end."""
+        segment, last, way = self, self.last.number, list[tuple[str, int]]()
+        while True:
+            way[:0] = [(segment.first.segment, number) for number in range(1, last + 1)]
+            if segment.full_bytes is not None:
+                return segment.first, way
+            assert segment.parent is not None
+            segment, last = segment.parent, segment.first.parent_number
+
+
+class History:
+    """The catalog of one history. `bad` has the sentences about unusable files, by their names."""
+
+    def __init__(self, archive: Archive, name: str, bad: Mapping[str, str]) -> None:
+        self.name = name
+        self.segments: dict[str, Segment] = {}  # the oldest first
+        self.faults: list[str] = []  # a sentence for each file that is missing or damaged
+        self.is_locked = False
+        self._cut: dict[str, str] = {}  # by segment: why it has pieces that cannot be restored
+        self._archive = archive
+        self._bad = dict(bad)
+        for segment in archive.segments(name):
+            self._add(segment)
+
+    def segment_for(self, point: Point) -> Segment | None:
+        """The segment to restore from. None for the newest state if newer pieces exist that cannot be restored."""
+        covering = [segment for segment in self.segments.values() if segment.covers(point)]
+        if point != Point() or not covering:
+            return covering[-1] if covering else None
+        newest = max(reversed(covering), key=lambda each: (each.last.position.revision, each.last.position[0]))
+        return None if any(name >= newest.first.segment for name in self._cut) else newest
+
+    def obstacles(self) -> list[str]:
+        """The faults, and the reasons why pieces cannot be restored although nothing is damaged."""
+        return list(dict.fromkeys([*self.faults, *self._cut.values()]))
+
+    def spans(self) -> list[tuple[Header, Header]]:
+        """The first and last state of each period without a gap."""
+        spans: dict[str, tuple[Header, Header]] = {}
+        roots: dict[str, str] = {}
+        for name, segment in self.segments.items():
+            root = roots[name] = roots[segment.first.parent_segment] if segment.parent else name
+            first, last = spans.get(root, (segment.first, segment.last))
+            spans[root] = first, max(last, segment.last, key=lambda each: (each.position.revision, each.time_ms))
+        return list(spans.values())
+
+    def described(self) -> dict[str, Any]:
+        """The catalog as JSON."""
+        return {
+            "id": self.name,
+            "cluster_id": f"{cluster_of(self.name):x}",
+            "spans": [{"first": state_of(first), "last": state_of(last)} for first, last in self.spans()],
+            "full_backups": [
+                {**state_of(each.first), "file": full_name(self.name, name), "size_bytes": each.full_bytes}
+                for name, each in self.segments.items()
+                if each.full_bytes is not None
+            ],
+            "faults": self.faults,
+        }
+
+    def _add(self, name: str) -> None:
+        numbers, full = self._archive.numbers(self.name, name), full_name(self.name, name)
+        full_bytes = self._archive.full_bytes(self.name, name)
+        if not numbers and full_bytes is None:
+            return  # its writer has just begun, or ended before the first piece
+        if full_bytes is not None and full in self._bad:
+            full_bytes = None
+            self._note(self._bad[full])
+        first = self._header(name, 0)
+        if first is None:
+            self._cut[name] = self._reason(name, 0)
+            return
+        last = self._last(first, numbers)
+        parent = self.segments.get(first.parent_segment)
+        if parent is not None and parent.last.number < first.parent_number:
+            self._note(self._reason(first.parent_segment, parent.last.number + 1))
+            parent = None
+        if full_bytes is not None or parent is not None:
+            self.segments[name] = Segment(first, last, full_bytes, parent)
+        elif first.parent_segment in self._cut:
+            self._cut[name] = self._cut[first.parent_segment]
+        elif first.parent_segment in self.segments:
+            self._cut[name] = self._reason(first.parent_segment, self.segments[first.parent_segment].last.number + 1)
+        elif last.had_base or full in self._bad:
+            lost = f", and so is the segment {first.parent_segment} before it" if first.parent_segment else ""
+            self._cut[name] = self._note(self._bad.get(full, f"{full} is missing{lost}"))
+        else:
+            self._cut[name] = f"{full} is missing: it was not finished"
+
+    def _last(self, first: Header, numbers: list[int]) -> Header:
+        """The last piece before the first one that is missing or known as damaged."""
+        name, present = first.segment, set(numbers)
+        faulty = [number for number in range(max(present, default=0) + 1) if number not in present]
+        if self._bad:
+            faulty += [number for number in numbers if piece_name(self.name, name, number) in self._bad]
+        for number in sorted(faulty):
+            if number - 1 in present:  # one sentence for a row of missing pieces
+                self._note(self._reason(name, number))
+        ends = range(min(faulty, default=max(present, default=0) + 1) - 1, 0, -1)
+        last = next(filter(None, (self._header(name, number) for number in ends)), first)
+        if last.number < max(present, default=0):
+            self._cut[name] = self._reason(name, last.number + 1)
+        return last
+
+    def _header(self, segment: str, number: int) -> Header | None:
+        try:
+            return self._archive.header(self.name, segment, number)
+        except BadFile as error:
+            self.is_locked |= isinstance(error, Locked)
+            self._bad[error.name] = self._note(str(error))
+            return None
+
+    def _reason(self, segment: str, number: int) -> str:
+        name = piece_name(self.name, segment, number)
+        return self._bad.get(name, f"{name} is missing")
+
+    def _note(self, fault: str) -> str:
+        if fault not in self.faults:
+            self.faults.append(fault)
+        return fault
+
+
+def histories(archive: Archive, bad: Mapping[str, str]) -> list[History]:
+    """The histories that have any piece, the one that began first at the front."""
+    found = [History(archive, name, bad) for name in archive.histories()]
+    kept = [history for history in found if history.segments or history.obstacles()]
+    return sorted(kept, key=lambda history: min((first.time_ms for first, _ in history.spans()), default=0))
+
+
+def lines(described: list[dict[str, Any]]) -> Iterator[str]:
+    """Described histories for people, with times that `quorateutl restore --at` reads."""
+    for history in described:
+        yield f"history {history['id']}"
+        for span in history["spans"]:
+            first, last = (f"{span[end]['time']} (revision {span[end]['revision']})" for end in ("first", "last"))
+            yield f"  from {first} to {last}"
+        if not history["spans"]:
+            yield "  nothing can be restored"
+
+
+def time_text(time_ms: int) -> str:
+    """RFC 3339 in UTC, with milliseconds unless they are zero."""
+    instant = datetime.fromtimestamp(time_ms // 1000, UTC)
+    return f"{instant:%Y-%m-%dT%H:%M:%S}{f'.{time_ms % 1000:03}' if time_ms % 1000 else ''}Z"
+
+
+def state_of(header: Header) -> dict[str, Any]:
+    """Time and revision of a piece as JSON."""
+    return {"time": time_text(header.time_ms), "revision": header.position.revision}

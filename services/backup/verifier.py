@@ -1,0 +1,85 @@
+"""Runs verifications, one at a time and each in a process of its own, which returns its memory when it ends."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from contextlib import suppress
+from typing import Any, Final
+
+from quorate.backup.archive import Archive, Verdict
+from quorate.backup.jobs import in_background
+from quorate.backup.shipper import Refused, Shipper
+from quorate.node import logs
+from quorate.node.launcher.succession import python
+from quorate.node.settings.config import Config
+from quorate.wire import system
+
+PROGRAM: Final = "quorate.ctl.files.verification"
+SCRATCH: Final = "verifying"  # in the member's directory
+RETRY_S: Final = 3600.0  # after a failure
+TIME_S_MAX: Final = 6 * 3600.0
+
+log = logs.named("backup")
+
+
+class Verifier:
+    """Verifies on request, and on schedule while this member ships."""
+
+    def __init__(self, config: Config, archive: Archive, shipper: Shipper) -> None:
+        self._config = config
+        self._archive = archive
+        self._shipper = shipper
+        self._scratch = config.member_path / SCRATCH
+        self._alone = system.threads.Lock()
+        self._scheduled = in_background(lambda: shutil.rmtree(self._scratch, ignore_errors=True))
+        self._scheduled.result()
+
+    def maybe_start(self) -> None:
+        """Start a verification in the background if one is due."""
+        state, interval_s = self._shipper.state, self._config.backup_verify_interval / 1000
+        if not (self._scheduled.done() and interval_s and state.is_shipping and self._shipper.base):
+            return
+        self._scheduled.result()
+        due_s = min(interval_s, RETRY_S) if state.verification_problem else interval_s
+        if abs(system.clock.time() - state.verified_at) >= due_s:
+            self._scheduled = in_background(self._verify_quietly)
+
+    def verify(self) -> dict[str, Any]:
+        """Verify now and return the report of `PROGRAM`. Refused if there is nothing to verify."""
+        with self._alone:
+            if not (history := self._shipper.state.history):
+                raise Refused(self._shipper.state.problem or "this cluster has no backup yet")
+            report = self._run(history)
+            problems = report["problems"]
+            more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
+            verdict = Verdict(int(system.clock.time() * 1000), problems[0] + more if problems else "")
+            self._shipper.note_verdict(verdict)
+            with suppress(OSError):  # the shipper reports a failing target
+                self._archive.note_verdict(history, verdict)
+        if problems:
+            log.error("the verification of the backup failed", problems=problems[:10])
+        else:
+            log.info("verified the backup", revision=report["revision"], files=report["files"])
+        if report.pop("needs_full_backup", False):
+            self._shipper.request_full()
+        return report
+
+    def _verify_quietly(self) -> None:
+        with suppress(Refused):
+            self.verify()
+
+    def _run(self, history: str) -> dict[str, Any]:
+        command = python(PROGRAM, history, str(self._scratch), str(os.getpid()))
+        try:
+            ended = subprocess.run(command, capture_output=True, check=False, timeout=TIME_S_MAX)
+            if ended.returncode == 0:
+                return dict(json.loads(ended.stdout))
+            reason = (ended.stderr.decode(errors="replace").splitlines() or [f"status {ended.returncode}"])[-1]
+        except (OSError, subprocess.TimeoutExpired) as error:
+            reason = str(error)
+        finally:
+            shutil.rmtree(self._scratch, ignore_errors=True)
+        return {"history": history, "problems": [f"the verification ended early: {reason}"]}

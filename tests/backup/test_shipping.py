@@ -1,0 +1,249 @@
+"""Who ships, and what happens when members, the target or the database fail."""
+
+import errno
+import os
+import shutil
+
+import pytest
+
+from quorate.backup import shipper, sightings, targets, writer
+from quorate.backup.shipper import Refused
+from quorate.backup.sightings import Sightings
+from quorate.ctl.files.continuous import Unreachable
+from quorate.storage.backup import changes, restoration
+from quorate.storage.backup.changes import Source, Unreadable
+from quorate.storage.db import snapshot
+from tests.backup.world import write
+
+LOSS_S_MAX = 10
+
+
+def shipping(world):
+    return [node.config.name for node in world.nodes if node.runs and node.state.is_shipping]
+
+
+@pytest.fixture
+def cluster(world):
+    first = world.node("m1")
+    return first, world.node("m2", following=first), world.node("m3", following=first)
+
+
+def test_one_member_ships_and_the_others_know_the_age(world, cluster):
+    write(world, cluster[0], 15)
+    assert ["m1"] == shipping(world)
+    assert 1 == len(world.files("full.db"))
+    assert all(world.clock.now - node.state.covered_at < 6 for node in cluster)
+
+
+@pytest.mark.parametrize("failure", ["process", "target"])
+def test_another_member_continues_without_a_full_backup_or_a_gap(world, cluster, failure):
+    first, second, third = cluster
+    states = write(world, first, 5)
+    first.runs, first.target.error = failure != "process", OSError(errno.EIO, "Broken")
+    second.has_quorum = third.has_quorum = False
+    for _ in range(12):
+        states |= write(world, first, 1)
+        assert first.content()[0] - max(second.state.revision, third.state.revision) < LOSS_S_MAX
+    first.runs, first.target.error = True, None
+    write(world, first, 8)
+    assert shipping(world) in (["m2"], ["m3"])
+    assert 1 == len(world.files("full.db"))
+    assert states == {at: world.restored(time_ms=at) for at in states}
+
+
+def test_a_member_that_lags_neither_ships_nor_begins_a_history(world, cluster):
+    first, second, _ = cluster
+    del world.followers[second]
+    second.has_quorum = False
+    write(world, first, 15)
+    assert (["m1"], 1) == (shipping(world), len(world.histories()))
+
+
+def test_the_shipper_of_an_idle_cluster_is_replaced(world, cluster):
+    write(world, cluster[0], 3)
+    world.run(15)
+    cluster[0].runs = False
+    world.run(shipper.ABANDONED_S + 20)
+    assert 1 == len(shipping(world))
+
+
+def test_a_first_full_backup_that_was_not_finished_is_made_by_another_member(world, cluster):
+    first = cluster[0]
+    first.target.error, first.target.only = OSError(errno.EIO, "Broken"), "full.db"
+    world.run(1)
+    with pytest.raises(Unreachable, match=r"full\.db is missing: it was not finished"):
+        world.restore()
+    first.runs = False
+    write(world, first, 12)
+    world.run(3)
+    assert first.content() == world.restored()
+    assert [[]] == [history.faults for history in world.histories()]
+
+
+@pytest.mark.parametrize("is_restored", [True, False], ids=["restored", "founded again"])
+@pytest.mark.parametrize("writes", [0, 30], ids=["behind", "ahead"])
+def test_a_cluster_with_the_same_id_gets_a_history_of_its_own(world, is_restored, writes):
+    old = world.node("old")
+    write(world, old, 8)
+    world.run(3)
+    database = world.restore(revision=4) if is_restored else None
+    if database:
+        restoration.renew(database, 1, 1)
+    new = world.node("new", database=database)
+    for number in range(writes):
+        new.member.put(b"k%d" % (number % 5), b"other")
+    for node in (old, new, old, new):
+        write(world, node, 6, node.config.name.encode())
+    world.run(3)
+    assert ["old", "new"] == shipping(world)
+    assert [node.content() for node in (old, new)] == [world.restored(node.state.history) for node in (old, new)]
+    for point in ({}, {"time_ms": world.now_ms - 11_000}):
+        with pytest.raises(Unreachable, match="choose one with --history"):
+            world.restore(**point)
+
+
+def test_a_cluster_that_differs_only_in_an_old_value_is_not_continued(world):
+    old = world.node("old")
+    old.member.put(b"a", b"1")
+    old.member.put(b"b", b"same")
+    world.run(3)
+    old.runs = False
+    new = world.node("new")
+    new.member.put(b"a", b"2")
+    new.member.put(b"b", b"same")
+    world.run(10)
+    assert old.state.history != new.state.history
+    assert [node.content() for node in (old, new)] == [world.restored(node.state.history) for node in (old, new)]
+
+
+def test_data_that_was_set_back_leaves_its_history(world):
+    node = world.node("m1")
+    write(world, node, 5)
+    before = node.state.history
+    node.runs = False
+    again = world.node("again")
+    shutil.copy(node.config.member_path / shipper.NOTE, again.config.member_path)
+    again.restart_shipper()
+    write(world, again, 8)
+    assert again.state.history not in ("", before)
+
+
+def test_compaction_that_passes_the_backup_causes_a_full_one_and_a_gap(world):
+    node = world.node("m1")
+    states = write(world, node, 4)
+    lost = node.member.put(b"k0").header.revision
+    node.member.compact(node.member.put(b"k0").header.revision, physical=True)
+    write(world, node, 6)
+    world.run(3)
+    assert 2 == len(world.histories()[0].spans())
+    assert node.content() == world.restored()
+    assert states == {at: world.restored(time_ms=at) for at in states}
+    with pytest.raises(Unreachable, match=f"does not have revision {lost}"):
+        world.restore(revision=lost)
+
+
+def test_a_failing_target_costs_bounded_memory_and_loses_no_moment(world, monkeypatch):
+    for module, name in ((writer, "PIECE_BYTES"), (writer, "QUEUED_BYTES_MAX"), (changes, "SLICE_BYTES")):
+        monkeypatch.setattr(module, name, 2000)
+    node = world.node("m1")
+    write(world, node, 3)
+    node.target.error = OSError(errno.ENOSPC, "No space left on device", "/backups")
+    states = write(world, node, 20, bytes(1000))
+    assert "/backups: no space left on device" == node.state.problem
+    assert world.clock.now - node.state.covered_at >= 20
+    assert sum(len(body) for _, body in node.shipper._writer._queue) < 6000
+    node.target.error = None
+    world.run(8)
+    assert ("", node.content()[0]) == (node.state.problem, node.state.revision)
+    assert states == {at: world.restored(time_ms=at) for at in states}
+
+
+@pytest.mark.parametrize("lost", ["everything", "full.db", "0000000000.changes"])
+def test_a_target_that_lost_its_base_gets_a_new_one(world, lost):
+    node = world.node("m1")
+    write(world, node, 3)
+    shutil.rmtree(world.place) if lost == "everything" else world.files(lost)[0].unlink()
+    write(world, node, 14)
+    world.run(3)
+    assert node.content() == world.restored()
+
+
+def test_many_changes_make_a_full_backup_due(world, monkeypatch):
+    monkeypatch.setattr(shipper, "CHANGES_BYTES_MIN", 0)
+    node = world.node("m1")
+    write(world, node, 6, bytes(50_000))
+    assert len(world.files("full.db")) > 1
+
+
+def test_a_member_that_stands_by_makes_a_requested_full_backup(world, cluster):
+    write(world, cluster[0], 3)
+    world.run(3)
+    made = cluster[1].shipper.request_full()
+    write(world, cluster[0], 4)
+    assert made.result(0).segment in str(world.files("full.db")[-1])
+    assert ["m2"] == shipping(world)
+
+
+def test_a_requested_full_backup_fails_with_the_reason(world):
+    node = world.node("m1")
+    world.run(3)
+    for only in ("full.db", ""):
+        node.target.error, node.target.only = OSError(errno.EACCES, "Permission denied", "/backups"), only
+        made = node.shipper.request_full()
+        world.run(2)
+        with pytest.raises(Refused, match="/backups: permission denied"):
+            made.result(0)
+
+
+def test_the_last_changes_are_shipped_at_a_stop(world):
+    node = world.node("m1")
+    write(world, node, 3)
+    node.member.put(b"last")
+    expected = node.content()
+    node.shipper.finish()
+    assert expected == world.restored()
+
+
+def test_a_damaged_record_is_not_shipped(world):
+    node = world.node("m1")
+    write(world, node, 3)
+    world.run(3)
+    expected = node.content()
+    node.member.put(b"k", b"value")
+    node.member.state.commit()
+    node.member.state.database.connection.execute("UPDATE history SET crc = crc + 1 WHERE key = x'6b'")
+    world.run(5)
+    assert "damaged" in node.state.problem
+    assert expected == world.restored()
+
+
+def test_a_replaced_database_is_opened_again(world):
+    node, other = world.node("m1"), world.node("m2")
+    other.member.put(b"k")
+    other.member.state.commit()
+    source = Source(node.config.database_path)
+    assert 1 == source.marks().revision
+    node.member.close()
+    snapshot.install(snapshot.create(other.member.state.database).path, source.path)
+    assert 2 == source.marks().revision
+    source.path.unlink()
+    with pytest.raises(Unreadable):
+        source.marks()
+    node.member.open()
+
+
+def test_a_target_on_the_disk_of_the_member_leaves_it_room(tmp_path, monkeypatch):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: (100 << 30, 0, targets.RESERVE_BYTES + 10))
+    target = targets.Directory(tmp_path / "target", tmp_path)
+    with pytest.raises(OSError, match="left to the member's data"), target.writing("a/file") as write_block:
+        write_block(bytes(11))
+    assert [] == os.listdir(tmp_path / "target" / "a")  # noqa: PTH208 - names
+
+
+def test_sightings_are_thinned_out_and_keep_the_oldest(monkeypatch):
+    monkeypatch.setattr(sightings, "SIGHTINGS_MAX", 8)
+    seen = Sightings()
+    for revision in range(1, 100):
+        seen.note(revision * 100, revision)
+    kept = [each.revision for each in seen.after(0)]
+    assert (1, 99, True) == (kept[0], kept[-1], len(kept) <= 8)
