@@ -284,10 +284,14 @@ def _set_flags(members: list[Member], proxies: list[int], flags: tuple[str, ...]
 
 @asynccontextmanager
 async def chaos_cluster(
-    seed: int, size: int, disks: bool = True, product: servers.Product | None = None
+    seed: int,
+    size: int,
+    disks: bool = True,
+    product: servers.Product | None = None,
+    backups: Callable[[int, Path], tuple[str, ...]] | None = None,
 ) -> AsyncIterator[ChaosCluster]:
     """A started cluster of this tree, or of another product. Afterwards everything is removed, except for its directory
-    if there was a finding.
+    if there was a finding. `backups` gives the flags of the continuous backup for the seed and the directory.
     """
     directory = Path(tempfile.mkdtemp(prefix="quorate-chaos-"))
     network = Network(seed)
@@ -295,6 +299,8 @@ async def chaos_cluster(
     users = _draw_users(seed, directory)
     if users is not None:
         knobs["users"] = users.flags
+    if backups is not None:
+        knobs["backups"] = backups(seed, directory)
     flags = tuple(word for words in knobs.values() for word in words)
     today = _with_segments(servers.quorate(), seed)
     first = today if product is None else _with_segments(product, seed)

@@ -12,8 +12,10 @@ from typing import Any, Final
 
 import grpc
 
+from harness.chaos import backups
 from harness.chaos.calls import refusal
 from harness.chaos.clients.crowd import Crowd
+from harness.chaos.clients.watchers import joined
 from harness.chaos.clients.workload import Clients
 from harness.chaos.cluster import ChaosCluster, chaos_cluster
 from harness.chaos.faults import file_damage, load, machines, maintenance, network, processes, starts
@@ -45,7 +47,7 @@ async def run(
     `only` limits the faults to those whose names contain one of these words. Members of an `earlier` version are
     upgraded during the run.
     """
-    async with chaos_cluster(seed, size, product=earlier) as cluster:
+    async with chaos_cluster(seed, size, product=earlier, backups=None if earlier else backups.flags) as cluster:
         clients = Clients.made(cluster, seconds)
         cluster.compactable = lambda: clients.crowd.last_seen
         faults: Counter[str] = Counter()
@@ -56,7 +58,9 @@ async def run(
             working = [group.create_task(_without_excuse(cluster, work)) for work in clients.work()]
             if earlier is None:
                 serving = group.create_task(watch_service(cluster))
+                killing = group.create_task(backups.kill_shippers(cluster))
                 await _break(cluster, seconds, faults, only)
+                killing.cancel()
                 await _until_service_is_judged(cluster)
                 serving.cancel()
             else:  # version 0.1.0 breaks the rule of service
@@ -69,6 +73,8 @@ async def run(
             await _settle(cluster, clients)
             for task in (*watching, *collecting):
                 task.cancel()
+        if earlier is None:  # earlier versions have no continuous backup
+            await backups.check(cluster, joined(clients.collectors)[0])
         _judge_failures(cluster, clients)
         record = Record.made(cluster, clients, faults, seconds, lasted)
         record.history.is_of_one_version = earlier is None

@@ -1,0 +1,106 @@
+"""The continuous backup in a run: its own faults, and restores to random moments compared with the history."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import signal
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from harness.chaos.cluster import ChaosCluster
+from harness.checking.history import Change
+from harness.nodes import processes
+from quorate.backup import catalog
+from quorate.backup.archive import Archive
+from quorate.backup.catalog import Point
+from quorate.backup.encryption import Keys
+from quorate.backup.targets import Directory
+from quorate.ctl.files.continuous import Restoration
+from quorate.node.backups import State
+from quorate.storage.db import records, schema
+from quorate.testing.members import marked, send_signal
+from quorate.wire.messages import MAIN_SHIFT
+
+PLACE: Final = "backup"  # in the directory of the run
+KILL_PAUSE_S: Final = (5.0, 25.0)
+SHIPPED_WITHIN_S: Final = 90.0
+MOMENTS: Final = 4  # random ones, half by time and half by revision
+_LIVE: Final = "SELECT key, max(id), kv FROM history GROUP BY key"
+
+
+def flags(seed: int, directory: Path) -> tuple[str, ...]:
+    interval = random.Random(f"backups {seed}").choice(("15s", "24h"))
+    return f"--backup-to={directory / PLACE}", f"--backup-full-interval={interval}", "--backup-verify-interval=0"
+
+
+async def kill_shippers(cluster: ChaosCluster) -> None:
+    """Kill the backup process of the shipping member now and then. Never returns."""
+    dice = random.Random(f"shippers {cluster.seed}")
+    while True:
+        await asyncio.sleep(dice.uniform(*KILL_PAUSE_S))
+        for node in cluster.nodes:
+            if State.load(node.data_dir / "run").is_shipping:
+                pids = [pid for pid in marked(node.mark) if "quorate.backup" in processes.command_line(pid)]
+                cluster.note(f"kill backup of {node.name} {pids}")
+                send_signal(pids, signal.SIGKILL)
+
+
+async def check(cluster: ChaosCluster, log: Sequence[Change]) -> None:
+    """Wait until the backup has the end of the log, then restore and compare. Findings go to the cluster."""
+    archive = Archive(Directory(cluster.directory / PLACE), Keys())
+    last = log[-1].revision if log else 1
+    try:
+        async with asyncio.timeout(SHIPPED_WITHIN_S):
+            while not any(each.segment_for(Point(revision=last)) for each in catalog.histories(archive, {})):  # noqa: ASYNC110 - files of other processes
+                await asyncio.sleep(0.2)
+    except TimeoutError:
+        cluster.late(f"the backup did not reach revision {last} in {SHIPPED_WITHIN_S:g} s")
+    dice = random.Random(f"moments {cluster.seed}")
+    for finding in await asyncio.to_thread(lambda: list(violations(archive, log, dice, cluster.note))):
+        cluster.finding(finding)
+
+
+def violations(
+    archive: Archive, log: Sequence[Change], dice: random.Random, note: Callable[[str], None]
+) -> Iterator[str]:
+    """Faults of the archive, and restores that differ from the log."""
+    histories = catalog.histories(archive, {})
+    yield from (f"backup: {fault}" for history in histories for fault in history.faults)
+    spans = [(history.name, first, last) for history in histories for first, last in history.spans()]
+    note(
+        f"backup: {len(histories)} histories, {len(spans)} periods, {sum(len(h.segments) for h in histories)} segments"
+    )
+    known = log[-1].revision if log else 1
+    for number in range(MOMENTS + 1 if spans else 0):
+        history, first, last = dice.choice(spans) if number else max(spans, key=lambda span: span[2].position.revision)
+        if not number:
+            point = Point(revision=max(first.position.revision, min(known, last.position.revision)))
+        elif number % 2 or first.time_ms > last.time_ms:  # some members have a wrong clock
+            point = Point(revision=dice.randint(first.position.revision, last.position.revision))
+        else:
+            point = Point(time_ms=dice.randint(first.time_ms, last.time_ms))
+        revision, found = _restored(Restoration(archive, point, history))
+        if point.revision not in (None, revision):
+            yield f"backup: a restore of {point} has revision {revision}"
+        elif revision <= known and found != (expected := _replayed(log, revision)):
+            keys = sorted({key for key, _ in found.items() ^ expected.items()})
+            yield f"backup: a restore of {point} differs from the history at revision {revision} in {keys[:5]}"
+
+
+def _restored(restoration: Restoration) -> tuple[int, dict[bytes, tuple[int, bytes]]]:
+    """The revision, and the mod revision and value of each key."""
+    with tempfile.TemporaryDirectory(prefix="quorate-restored-") as directory:
+        restoration.write_database(path := Path(directory) / "db")
+        with closing(schema.open_reader(path)) as connection:
+            live = [row for row in connection.execute(_LIVE) if not row[1] & 1]
+            revision = schema.marks(connection)[2]
+    return revision, {key: (record >> MAIN_SHIFT, records.parsed(blob).value) for key, record, blob in live}
+
+
+def _replayed(log: Sequence[Change], revision: int) -> dict[bytes, tuple[int, bytes]]:
+    newest = {change.key: change for change in log if change.revision <= revision}
+    return {key: (change.revision, change.value) for key, change in newest.items() if change.value is not None}
