@@ -21,6 +21,7 @@ x-cluster: &cluster
   ETCD_INITIAL_CLUSTER_TOKEN: quorate-compose
   ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+  ETCD_RECORD_CHANGES: ${ETCD_RECORD_CHANGES:-true}
 
 services:
   node1:

@@ -2,6 +2,7 @@
 
 `run` starts one node on etcd's default ports with its data in default.etcd, where `supervisorctl -c supervisord.conf`
 finds it; `cluster` three with the ports of etcd's own Procfile and their data below run/. `down` stops them all.
+The nodes record who changes what, and when, unless ETCD_RECORD_CHANGES=false is set.
 `idle` fails while one of them runs, and needs nothing but Python itself.
 """
 
@@ -105,9 +106,10 @@ def start(nodes: list[Local], *flags: str) -> int:
 
 def launch(node: Local, *flags: str) -> "subprocess.Popen[bytes]":
     command = [sys.executable, "-P", "-m", "quorate.node.launch", *node.flags(), *flags]
+    environment = {"ETCD_RECORD_CHANGES": "true", **os.environ}  # as a flag, it would conflict with a user's variable
     with node.log.open("ab") as log:
         return subprocess.Popen(
-            command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            command, cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
         )
 
 

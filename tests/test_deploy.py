@@ -108,6 +108,17 @@ def test_a_node_that_ended_does_not_count_as_started(
     assert capsys.readouterr().err == f"node did not start; the end of {node.log}:\ncannot listen\n"
 
 
+@pytest.mark.parametrize(("given", "expected"), [({}, True), ({"ETCD_RECORD_CHANGES": "false"}, False)])
+def test_local_nodes_record_changes_unless_told_otherwise(tmp_path, monkeypatch, given, expected):
+    local = load_local()
+    monkeypatch.setattr(local, "LOGS", tmp_path)
+    monkeypatch.setattr(local.os, "environ", given)
+    monkeypatch.setattr(local.subprocess, "Popen", lambda command, env, **_: (command[4:], env))
+    for node in (local.SINGLE, *local.TRIO):
+        flags, environment = local.launch(node)
+        assert expected == sources.gather(parse_arguments(flags), environment).config().record_changes
+
+
 def load_local() -> Any:
     specification = importlib.util.spec_from_file_location("local", ROOT / "deploy" / "local.py")
     assert specification is not None

@@ -150,6 +150,7 @@ def test_the_compose_files_give_valid_settings(node: str) -> None:
         urls = [*config.listen_client_urls, *config.listen_peer_urls, *config.advertise_client_urls]
         urls += [url for members in config.initial_members.values() for url in members]
         assert {url.partition("://")[0] for url in urls} == {scheme}
+        assert config.record_changes
         assert config.initial_members[node] == list(config.initial_advertise_peer_urls)
 
 

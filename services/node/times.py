@@ -75,6 +75,12 @@ def is_relative(text: str) -> bool:
     return not words.startswith("@") and not _CLOCK.fullmatch(words)
 
 
+def needs_zone(text: str) -> bool:
+    """Whether the text is a time of day that names no zone, or only an abbreviation."""
+    clock = _CLOCK.fullmatch(_normalized(text))
+    return clock is not None and not _zone(clock["offset"] or clock["zone"] or "")
+
+
 def describe(instant: datetime) -> str:
     """An aware time with its zone, such as `2026-03-01 14:05:00 +01:00 (Europe/Berlin)`. `parse` reads it again."""
     clock, offset = f"{instant:%Y-%m-%d %H:%M:%S}", instant.isoformat(timespec="seconds")[19:]

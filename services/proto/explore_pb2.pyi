@@ -34,6 +34,7 @@ class Question(_message.Message):
     FIND_VALUES_FIELD_NUMBER: _builtins.int
     MOMENTS_FIELD_NUMBER: _builtins.int
     PAST_TREE_FIELD_NUMBER: _builtins.int
+    REVISION_AT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def tree(self) -> Global___Tree: ...
     @_builtins.property
@@ -54,6 +55,8 @@ class Question(_message.Message):
     def moments(self) -> Global___Moments: ...
     @_builtins.property
     def past_tree(self) -> Global___PastTree: ...
+    @_builtins.property
+    def revision_at(self) -> Global___RevisionAt: ...
     def __init__(
         self,
         *,
@@ -67,12 +70,13 @@ class Question(_message.Message):
         find_values: Global___FindValues | None = ...,
         moments: Global___Moments | None = ...,
         past_tree: Global___PastTree | None = ...,
+        revision_at: Global___RevisionAt | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["differences", b"differences", "find", b"find", "find_values", b"find_values", "history", b"history", "hot", b"hot", "kind", b"kind", "moments", b"moments", "past_tree", b"past_tree", "rights", b"rights", "tree", b"tree", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["differences", b"differences", "find", b"find", "find_values", b"find_values", "history", b"history", "hot", b"hot", "kind", b"kind", "moments", b"moments", "past_tree", b"past_tree", "revision_at", b"revision_at", "rights", b"rights", "tree", b"tree", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["differences", b"differences", "find", b"find", "find_values", b"find_values", "history", b"history", "hot", b"hot", "kind", b"kind", "moments", b"moments", "past_tree", b"past_tree", "rights", b"rights", "tree", b"tree", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["differences", b"differences", "find", b"find", "find_values", b"find_values", "history", b"history", "hot", b"hot", "kind", b"kind", "moments", b"moments", "past_tree", b"past_tree", "revision_at", b"revision_at", "rights", b"rights", "tree", b"tree", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["tree", "find", "history", "differences", "usage", "hot", "rights", "find_values", "moments", "past_tree"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["tree", "find", "history", "differences", "usage", "hot", "rights", "find_values", "moments", "past_tree", "revision_at"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -396,6 +400,27 @@ class Change(_message.Message):
 Global___Change: _TypeAlias = Change  # noqa: Y015
 
 @_typing.final
+class RevisionAt(_message.Message):
+    """The changes on both sides of a second."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UNIX_S_FIELD_NUMBER: _builtins.int
+    unix_s: _builtins.int
+    def __init__(
+        self,
+        *,
+        unix_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["unix_s", b"unix_s"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RevisionAt: _TypeAlias = RevisionAt  # noqa: Y015
+
+@_typing.final
 class Answer(_message.Message):
     """The answer to any question; each kind fills its own rows."""
 
@@ -413,6 +438,7 @@ class Answer(_message.Message):
     DIFFERENCES_FIELD_NUMBER: _builtins.int
     GRANTS_FIELD_NUMBER: _builtins.int
     FAILED_FIELD_NUMBER: _builtins.int
+    NEIGHBOURS_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """of the store when it was asked"""
     compact_revision: _builtins.int
@@ -437,6 +463,8 @@ class Answer(_message.Message):
     def differences(self) -> _containers.RepeatedCompositeFieldContainer[Global___Difference]: ...
     @_builtins.property
     def grants(self) -> Global___Grants: ...
+    @_builtins.property
+    def neighbours(self) -> Global___Neighbours: ...
     def __init__(
         self,
         *,
@@ -452,14 +480,45 @@ class Answer(_message.Message):
         differences: _abc.Iterable[Global___Difference] | None = ...,
         grants: Global___Grants | None = ...,
         failed: _builtins.bool = ...,
+        neighbours: Global___Neighbours | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants", "neighbours", b"neighbours"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["children", b"children", "compact_revision", b"compact_revision", "differences", b"differences", "failed", b"failed", "grants", b"grants", "interrupted", b"interrupted", "next", b"next", "partial", b"partial", "revision", b"revision", "searched", b"searched", "total", b"total", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["children", b"children", "compact_revision", b"compact_revision", "differences", b"differences", "failed", b"failed", "grants", b"grants", "interrupted", b"interrupted", "neighbours", b"neighbours", "next", b"next", "partial", b"partial", "revision", b"revision", "searched", b"searched", "total", b"total", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Answer: _TypeAlias = Answer  # noqa: Y015
+
+@_typing.final
+class Neighbours(_message.Message):
+    """The revisions around a second, among those that can be read. They are adjacent if all times are known and in order."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BEFORE_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    AFTER_UNIX_S_FIELD_NUMBER: _builtins.int
+    before: _builtins.int
+    """the last one known to be of that second or earlier; 0: none"""
+    after: _builtins.int
+    """the first one known to be later; the next revision of the store if there is none"""
+    after_unix_s: _builtins.int
+    """its time; 0 for the next revision"""
+    def __init__(
+        self,
+        *,
+        before: _builtins.int = ...,
+        after: _builtins.int = ...,
+        after_unix_s: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "after_unix_s", b"after_unix_s", "before", b"before"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Neighbours: _TypeAlias = Neighbours  # noqa: Y015
 
 @_typing.final
 class Child(_message.Message):

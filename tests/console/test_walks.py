@@ -1,9 +1,11 @@
 """Typical tasks in the console: find a key, see its earlier values, restore one."""
 
 import re
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 from typing import Any
+from zoneinfo import ZoneInfo
 
 from playwright.sync_api import Page, expect
 
@@ -140,6 +142,28 @@ def test_a_deleted_folder_can_be_restored(visitor: Visitor) -> None:
     page.get_by_role("dialog").get_by_role("button", name="Put 12 keys back").click()
     expect(page.get_by_role("dialog")).to_be_hidden()
     assert call(visitor.base, "GET", "/tree?prefix=gone/")["total"] == 12
+
+
+def test_a_folder_is_restored_to_a_time_in_the_zone_of_the_browser(browser, base):
+    visitor = Visitor(browser, base, {"timezone_id": "Asia/Tokyo"}, expected=["status of 400"])
+    revision = call(base, "PUT", "/keys/timed/a", "old")["mod_revision"]
+    then = datetime.fromisoformat(call(base, "GET", "/keys/timed/a?who=true")["time"])
+    wait_until(lambda: (datetime.now(UTC) - then).total_seconds() >= 1, "the next second")
+    call(base, "PUT", "/keys/timed/a", "new")
+    page = visitor.open("#/keys/folder/timed%2F")
+    page.get_by_role("button", name="Restore as of").click()
+    dialog, typed = page.get_by_role("dialog"), f"{then.astimezone(ZoneInfo('Asia/Tokyo')):%Y-%m-%d %H:%M:%S}"
+    for text, shown in (
+        ("yesterday", "is a whole day"),
+        (typed, f"{typed} +09:00 (Asia/Tokyo) is revision {revision:,}."),
+    ):
+        dialog.get_by_label("Revision, or a time").fill(text)
+        dialog.get_by_role("button", name="See the change").click()
+        expect(dialog).to_contain_text(shown)
+    dialog.get_by_role("button", name="Put 1 key back").click()
+    expect(dialog).to_be_hidden()
+    assert "old" == call(base, "GET", "/keys/timed/a")["value"]
+    visitor.close()
 
 
 def test_live_changes_can_be_paused_filtered_and_undone(visitor: Visitor) -> None:

@@ -110,6 +110,15 @@ def test_a_text_is_relative_if_its_instant_moves_with_the_clock():
         assert (times.parse(text, NOW, BERLIN) != times.parse(text, later, BERLIN)) == times.is_relative(text), text
 
 
+def test_a_text_needs_a_zone_if_its_meaning_changes_with_the_default_one():
+    for text in (text for texts in UNDERSTOOD.values() for text in texts):
+        try:
+            is_same = times.parse(text, NOW, BERLIN).timestamp() == times.parse(text, NOW, UTC).timestamp()
+        except times.BadTime:
+            is_same = False
+        assert is_same != times.needs_zone(text), text
+
+
 @pytest.mark.parametrize("name", ["", "CST", "Europe", "Europe/", "America/Argentina", "../zone.tab", "+24:00"])
 def test_an_unknown_zone_is_refused(name):
     with pytest.raises(times.BadTime, match="no known time zone"):

@@ -32,7 +32,7 @@ function Previewed({ of }) {
 }
 
 // Shows the effect of an undo, then runs exactly that. If keys were changed meanwhile, the new effect is shown.
-export function Restore({ wanted, title, close, changed }) {
+export function Restore({ wanted, title, note, close, changed }) {
   const { data, problem, loading, reload } = useLoaded((signal) => api("POST", "/undo", { ...wanted, dry_run: true }, { signal }), []);
   const [shown, setShown] = useState(SHOWN_MAX);
   const previewed = { ...wanted, previewed: data?.revision };
@@ -47,6 +47,7 @@ export function Restore({ wanted, title, close, changed }) {
       changed();
     }
   }}>
+    ${note && html`<p>${note}</p>`}
     ${problem && html`<${Notice} problem=${problem} />`}
     ${!data && !problem && html`<p class="faint">${t("loading")}</p>`}
     ${data && !data.restored && html`<p>${t("nothingToRestore")}</p>`}
@@ -76,21 +77,35 @@ async function deletions(folder, signal) {
   }));
 }
 
+// {revision} for a number. For a time, which is in the browser's zone unless it names one, also {time} as it was understood.
+async function revisionOf(typed) {
+  if (/^\s*\d+\s*$/.test(typed)) return { revision: Number(typed) };
+  const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const { revision, described } = await get(`/revision?${new URLSearchParams({ at: typed, zone })}`).catch((problem) => {
+    problem.message = problem.message.replace(/^at: /, ""); // the dialog has no field of this name
+    throw problem;
+  });
+  return { revision, time: described };
+}
+
 export function RestoreFolder({ name, now, close, changed }) {
   const { data, loading } = useLoaded((signal) => deletions(name, signal), []);
   const [chosen, setChosen] = useState();
-  const [isChosen, choose] = useState(false);
-  const to = Number(chosen ?? (data?.[0]?.revision ?? Math.max(2, now)) - 1);
-  if (isChosen) return html`<${Restore} wanted=${{ ...field("prefix", name), to }} title=${t("restoreTitle", { key: html`<${Name} of=${name} />`, revision: to })} close=${close} changed=${changed} />`;
+  const [found, setFound] = useState();
+  const typed = String(chosen ?? (data?.[0]?.revision ?? Math.max(2, now)) - 1);
+  if (found) {
+    return html`<${Restore} wanted=${{ ...field("prefix", name), to: found.revision }} note=${found.time && t("timeUnderstood", found)}
+      title=${t("restoreTitle", { key: html`<${Name} of=${name} />`, revision: found.revision })} close=${close} changed=${changed} />`;
+  }
   return html`<${Confirm} title=${t("restoreAsOf")} action=${t("seeChange")} close=${close} idle=${loading} act=${async () => {
-    choose(true);
+    setFound(await revisionOf(typed));
     return STAY;
   }}>
     ${loading ? html`<p class="faint">${t("loading")}</p>` : html`
-      ${data?.map((each) => html`<label class="check"><input type="radio" name="moment" checked=${to === each.revision - 1} onChange=${() => setChosen(each.revision - 1)} />
+      ${data?.map((each) => html`<label class="check"><input type="radio" name="moment" checked=${typed === String(each.revision - 1)} onChange=${() => setChosen(each.revision - 1)} />
         <span>${t("beforeDeleted", { key: html`<span class="path"><${Name} of=${each.name} /></span>` })}
           <span class="faint line">${[t("revisionN", { n: each.revision }), each.changes > 1 && t("withOthers", { n: each.changes - 1 }), each.user, each.time && clock(each.time)].filter(Boolean).join(" · ")}</span></span></label>`)}
-      <label class="field">${t("revision")}<input type="number" min="1" required value=${chosen ?? to} onInput=${(event) => setChosen(event.target.value)} /></label>`}
+      <label class="field">${t("revisionOrTime")}<input required autocomplete="off" spellcheck="false" value=${typed} onInput=${(event) => setChosen(event.target.value)} /></label>`}
     <p class="faint">${t("restoreHint")} <a href=${`#/changes//${name}`} onClick=${close}>${t("followChanges")}</a></p>
   <//>`;
 }

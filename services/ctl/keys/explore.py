@@ -13,6 +13,7 @@ from quorate.ctl import go_text
 from quorate.ctl.commands import command
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, number, text
+from quorate.ctl.keys.revisions import revision_or_time
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.table import box
 from quorate.ctl.output.visible import cell
@@ -145,21 +146,22 @@ def history(settings: Settings, words: tuple[str, ...], values: bool, limit: int
 
 
 @command(
-    "<revision> [revision]",
+    "<revision or time> [revision or time]",
     text("--below", help="only keys that begin so"),
     Switch("--values", help="with the values before and after"),
 )
 def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -> None:
-    """Compare the keys at two revisions; without the second, with now.
+    """Compare the keys at two revisions or times; without the second, with now.
 
     \b
     quoratectl diff 800 --below /app/
     quoratectl diff 800 812 --values
+    quoratectl diff 'yesterday 14:05' 10m
     """
     if not 1 <= len(words) <= 2:
-        raise bad_arguments("diff command needs one or two revisions")
-    since, until = _revision(words[0]), _revision(words[1]) if len(words) > 1 else 0
+        raise bad_arguments("diff command needs one or two revisions or times")
     rest = Rest(settings, HEAVY_S)
+    since, until = revision_or_time(settings, words[0]), revision_or_time(settings, words[1]) if words[1:] else 0
     found: Answer = {"differences": []}
     cursor: str | None = ""
     while cursor is not None:
@@ -172,13 +174,13 @@ def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -
 
 
 @command(
-    "<revision> | <key> | --to <revision> <key>",
-    number("--to", help="put a key back to what it was at this revision"),
+    "<revision> | <key> | --to <revision or time> <key>",
+    text("--to", default="0", help="put a key back to what it was at this revision or time"),
     Switch("--prefix", help="with --to: everything that begins with the key"),
     Switch("--dry-run", help="change nothing, show what would be put back"),
     Switch("-y", "--yes", help="on a terminal: do not ask before keys are deleted"),
 )
-def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_run: bool, yes: bool) -> None:
+def undo(settings: Settings, words: tuple[str, ...], to: str, prefix: bool, dry_run: bool, yes: bool) -> None:
     """Undo a revision or the last change of a key, or restore a key or prefix.
 
     Without --to, a number is a revision, and the command is refused if its keys were changed since. On a terminal,
@@ -188,14 +190,15 @@ def undo(settings: Settings, words: tuple[str, ...], to: int, prefix: bool, dry_
     quoratectl undo 812
     quoratectl undo /app/config
     quoratectl undo --to 800 --prefix /app/ --dry-run
+    quoratectl undo --to 10m /app/config
     """
     wanted: Answer = {}
     if len(words) != 1:
         raise bad_arguments("undo command needs a revision or a key")
-    if to:
-        wanted |= {"to": to, **field("prefix" if prefix else "key", os.fsencode(words[0]))}
+    if revision := revision_or_time(settings, to, base=0):
+        wanted |= {"to": revision, **field("prefix" if prefix else "key", os.fsencode(words[0]))}
     elif prefix:
-        raise bad_arguments("undo --prefix needs --to with the revision to go back to")
+        raise bad_arguments("undo --prefix needs --to with the revision or time to go back to")
     elif words[0].isdigit():
         wanted["revision"] = _revision(words[0])
     else:

@@ -7,6 +7,8 @@ import sys
 import time
 from typing import Final
 
+import click
+
 from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
@@ -60,6 +62,7 @@ def put(
     Switch("--from-key", help="Get keys that are greater than or equal to the given key using byte compare"),
     number("--limit", help="Maximum number of results"),
     number("--rev", help="Specify the kv revision"),
+    click.Option(["--at"], help="Read the state at a time, such as 10m, 14:05 or 'yesterday 14:05'"),
     text("--order", help="Order of results; ASCEND or DESCEND (ASCEND by default)"),
     text("--sort-by", help="Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
     Switch("--keys-only", help="Get only the keys"),
@@ -72,10 +75,16 @@ def put(
     number("--max-mod-rev", help="Maximum modification revision"),
     Switch("--stream", help="Read a large range in pieces (etcd 3.7)"),
 )
-def get(settings: Settings, words: tuple[str, ...], print_value_only: bool, stream: bool, **flags: object) -> None:
+def get(
+    settings: Settings, words: tuple[str, ...], print_value_only: bool, stream: bool, at: str | None, **flags: object
+) -> None:
     """Read a key or the range of keys [key, range_end)."""
     request = get_request(words, **flags)  # type: ignore[arg-type]
     printer = settings.printer()
+    if at is not None:
+        from quorate.ctl.keys import revisions  # HTTP and time zones are slow to import
+
+        request.revision = revisions.of_flags(settings, request.revision, at)
     if stream:
         answer = settings.run(lambda connection: collect(connection, request, settings.command_timeout))
     else:
@@ -169,8 +178,11 @@ def get_request(
     max_mod_rev: int,
     print_value_only: bool = False,
     stream: bool = False,
+    at: str | None = None,
 ) -> RangeRequest:
     """Build a read. `print_value_only` and `stream` do not change the request."""
+    if at is not None:
+        raise bad_arguments("`--at` cannot be used in a transaction: use `--rev`")
     if not words:
         raise bad_arguments("get command needs one argument as key and an optional argument as range_end")
     if keys_only and count_only:

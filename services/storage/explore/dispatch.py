@@ -52,7 +52,7 @@ class Explorer:
 
     def _answer(self, identity: bytes, request: explore.Question) -> bytes | Deferred:
         # Only members that are explored load these.
-        from quorate.storage.explore import differences, key_history, search, tree, usage, views
+        from quorate.storage.explore import differences, key_history, revision_at, search, tree, usage, views
 
         if request.HasField("rights") and not identity and self._state.auth.enabled:
             return explore.Answer(grants=explore.Grants(enabled=True)).SerializeToString()  # no name, no permissions
@@ -74,6 +74,8 @@ class Explorer:
                 return differences.answer(store, readable, request.differences)
             case "moments":
                 return views.moments_of(store.moments, readable, request.moments)
+            case "revision_at":
+                return revision_at.answer(store, request.revision_at)
             case "usage":
                 return usage.answer(store, readable, request.usage, self._usage, self._state.now)
             case "hot":

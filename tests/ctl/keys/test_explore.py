@@ -10,9 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes.cluster import quorate_cluster
 from quorate.client import Client
 from quorate.ctl import quoratectl
+from quorate.node import times
 
 Ctl = Callable[..., str]
 
@@ -148,3 +150,31 @@ def test_new_commands_do_not_change_existing_abbreviations(ctl: Ctl) -> None:
 @pytest.mark.parametrize("words", [("history",), ("diff",), ("undo",), ("undo", "--to", "3"), ("profile", "node")])
 def test_missing_arguments_are_named(ctl: Ctl, words: tuple[str, ...]) -> None:
     assert f"{words[0]} " in ctl(*words, status=128)
+
+
+def test_a_time_from_the_history_serves_as_a_revision(ctl, endpoint, capfdbinary):
+    ctl("put", "timed/a", "old")
+    revision, _, _, _, day, time, _ = ctl("history", "timed/a").split()
+    then = datetime.fromisoformat(f"{day} {time}").astimezone()
+    wait_until(lambda: (datetime.now(UTC) - then).total_seconds() >= 1, "the next second")
+    ctl("put", "timed/a", "new")
+    assert 0 == quoratectl.run(["get", "timed/a", "--at", f"{day} {time}", "--endpoints", endpoint])
+    printed = capfdbinary.readouterr()
+    assert (b"timed/a\nold\n", f"{times.describe(then)} is revision {revision}.\n".encode()) == printed
+    assert ["~", "timed/a", "old", "new"] == ctl("diff", then.isoformat(), "now", "--values").split()
+    ctl("undo", "--to", then.isoformat(), "timed/a")
+    assert "old\n" == ctl("get", "timed/a", "--at", "now", "--print-value-only")
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (("get", "k", "--at", "812"), "could be a revision or a time"),
+        (("get", "k", "--at", ""), "is not a time"),
+        (("get", "k", "--at", "1m", "--rev", "2"), "choose one"),
+        (("diff", "yesterday"), "whole day"),
+        (("undo", "k", "--to", "01/02/2026 14:05"), "order of day and month"),
+    ],
+)
+def test_an_unclear_time_is_refused(ctl, words, reason):
+    assert reason in ctl(*words, status=128)

@@ -260,7 +260,8 @@ QUESTIONS = {
 
 
 def test_the_table_of_questions_is_complete():
-    assert {*QUESTIONS, "history", "rights", "moments"} == set(explore.Question.DESCRIPTOR.fields_by_name)
+    without_lists_of_keys = {"history", "rights", "moments", "revision_at"}
+    assert {*QUESTIONS, *without_lists_of_keys} == set(explore.Question.DESCRIPTOR.fields_by_name)
 
 
 def test_any_number_of_permissions_selects_the_same_keys(member, monkeypatch):

@@ -18,6 +18,7 @@ REVISION: Final = "Revision of the store."
 PARTIAL: Final = "Whether the answer is limited to the keys that the caller may read."
 NEXT: Final = "`cursor` of the following page; missing on the last one."
 
+UNDERSTOOD: Final = "If a time was given for a revision: that time with its zone, and its revision."
 TIME: Final = "Time of the change, by the clock of the member that received it. Missing if not recorded."
 USER: Final = "User who made the change. Missing if users were not checked, or if the cluster made it."
 CAUSE: Final = "`put`, `delete`, `transaction`, `lease-revoked` or `lease-ended`."
@@ -96,6 +97,7 @@ class Pair(BaseModel):
     time: str | None = Field(default=None, description=TIME)
     user: str | None = Field(default=None, description=USER)
     cause: str | None = Field(default=None, description=CAUSE)
+    understood: str | None = Field(default=None, description=UNDERSTOOD)
 
     @classmethod
     def of(cls, kv: kv_pb2.KeyValue, without_value: bool = False) -> "Pair":
@@ -125,6 +127,7 @@ class Page(BaseModel):
     revision: int = Field(description="Revision of all pages of this list.")
     count: int = Field(description="Number of keys on this page and all following ones.", examples=[42])
     next: str | None = Field(default=None, description="Cursor of the following page; missing on the last one.")
+    understood: str | None = Field(default=None, description=UNDERSTOOD)
 
 
 class Stored(BaseModel):

@@ -136,6 +136,8 @@ class TypedRoute(APIRoute):
         async def run(**values: Any) -> Any:
             found = await endpoint(**values)
             store = values.get("store")
+            if store is not None and store.understood:
+                _add_understood(found, "; ".join(store.understood))
             if store is None or store.budget.held_bytes <= SMALL_BYTES or not isinstance(found, BaseModel):
                 return found
             return await paced_json(found, store.budget, self.response_model_exclude_none, self.status_code or 200)
@@ -190,6 +192,14 @@ async def paced_json(model: BaseModel, budget: Budget, exclude_none: bool = True
     budget.note_wait()
     await write(model)
     return Response(memoryview(text) if len(text) > PIECE_BYTES else bytes(text), status, media_type="application/json")
+
+
+def _add_understood(answer: Response | BaseModel, sentence: str) -> None:
+    """Say how the times of a request were read: in a field, or in a header if the route has written the body."""
+    if isinstance(answer, Response):
+        answer.headers["Quorate-Understood"] = sentence
+    else:
+        setattr(answer, "understood", sentence)  # noqa: B010 - each model of such a route has the field
 
 
 def _dependants(dependant: Dependant) -> list[Dependant]:

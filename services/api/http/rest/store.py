@@ -32,7 +32,14 @@ MOMENTS_AT_ONCE: Final = 100  # changes in one question to storage, which looks 
 PAIR_BYTES: Final = 128  # of a pair in JSON, without its key and value
 # The turn of each kind of question. A worker has one question of each turn in storage at a time. Kinds that are not
 # listed run on storage's main thread, and share the turn LOOP.
-TURNS: Final = {"history": "history", "differences": "changes", "find_values": "scan", "usage": "scan", "hot": "scan"}
+TURNS: Final = {
+    "history": "history",
+    "differences": "changes",
+    "revision_at": "changes",
+    "find_values": "scan",
+    "usage": "scan",
+    "hot": "scan",
+}
 LOOP: Final = "loop"
 RESUMABLE: Final = frozenset({"past_tree", "usage"})  # their routes handle an interrupted answer
 TXN_BYTES_MAX: Final = 1_000_000  # of values in one transaction: below etcd's limit of a request
@@ -84,6 +91,7 @@ class Store:
         if self._certified:
             self.metadata = Certified(self.metadata, self._certified)
         self.budget: Budget = request.state.budget
+        self.understood: list[str] = []  # a sentence for each time that was given in place of a revision
         self._is_reading = request.method == "GET"
         self._is_browser = "origin" in request.headers  # sent with every request that may change something
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import httpx
 import pytest
@@ -315,3 +316,70 @@ def test_each_user_sees_what_the_same_user_sees_over_grpc() -> None:
         assert rest.client.post("/undo", json={"key": "app/a", "to": 2}).status_code == 403
         assert rest.client.get("/processes/api/profile").status_code == 403
         assert rest.client.get("/users").status_code == 403
+
+
+@pytest.fixture(scope="module")
+def then(rest: Rest) -> tuple[int, datetime]:
+    """A revision and its second. `timed/a` was `old` then, and has changed since."""
+    revision = rest.put("timed/a", "old")
+    time = datetime.fromisoformat(rest.get("/keys/timed/a", who=True)["time"])
+    wait_until(lambda: (datetime.now(UTC) - time).total_seconds() >= 1, "the next second")
+    rest.put("timed/a", "new")
+    return revision, time
+
+
+@pytest.mark.parametrize(
+    ("path", "name", "more"),
+    [
+        ("/keys", "revision", {"prefix": "timed/"}),
+        ("/keys/timed/a", "revision", {}),
+        ("/tree", "revision", {"prefix": "timed/"}),
+        ("/diff", "since", {"prefix": "timed/"}),
+        ("/diff", "until", {"prefix": "timed/"}),
+        ("/history/timed/a", "before", {}),
+        ("/watch", "since", {"prefix": "timed/"}),
+    ],
+)
+def test_a_read_at_a_time_is_the_read_at_its_revision(rest, then, path, name, more):
+    revision, time = then
+    more = more | ({"since": revision - 1} if name == "until" else {})
+    answer = rest.client.get(path, params={name: time.isoformat(), **more})
+    found = answer.json()
+    understood = answer.headers["Quorate-Understood"] if path == "/watch" else found.pop("understood")
+    assert f"{time:%Y-%m-%d %H:%M:%S} UTC is revision {revision}" == understood
+    assert rest.get(path, **{name: revision + (name == "before")}, **more) == found
+    for wrong, reason in (("soon", "is not a time"), ("2999-01-01 00:00", "in the future"), ("-1", "greater than")):
+        refused = rest.client.get(path, params={name: wrong, **more})
+        assert (400, name) == (refused.status_code, refused.json()["detail"].partition(":")[0])
+        assert reason in refused.json()["detail"]
+
+
+def test_the_revision_at_a_time_is_found_in_the_given_zone(rest, then):
+    revision, time = then
+    there = time.astimezone(ZoneInfo("Asia/Kolkata"))
+    wall = f"{there:%Y-%m-%d %H:%M:%S}"
+    expected = {"revision": revision, "time": there.isoformat(), "described": f"{wall} +05:30 (Asia/Kolkata)"}
+    assert expected == rest.get("/revision", at=wall, zone="Asia/Kolkata")
+    for unencoded in (f"at={there.isoformat()}", f"at={wall}&zone=+05:30"):
+        assert revision == rest.client.get(f"/revision?{unencoded}").json()["revision"]
+    assert "zone: 'CST' is no known" in rest.client.get("/revision?at=10m&zone=CST").json()["detail"]
+
+
+def test_an_undo_to_a_time_names_the_revision_for_its_confirmation(rest, then):
+    revision, time = then
+    wanted = {"prefix": "timed/", "to": time.isoformat()}
+    preview = rest.client.post("/undo", json={**wanted, "dry_run": True}).json()
+    assert (revision, 1) == (preview["to"], preview["restored"])
+    assert preview["understood"].endswith(f"is revision {revision}")
+    refused = rest.client.post("/undo", json={**wanted, "previewed": preview["revision"]})
+    assert "`to` of the dry run" in refused.json()["detail"]
+    assert 1 == rest.client.post("/undo", json=wanted).json()["restored"]
+    assert "old" == rest.get("/keys/timed/a")["value"]
+
+
+@pytest.mark.parametrize(("path", "name", "more"), [("/undo", "to", {"prefix": ""}), ("/compact", "revision", {})])
+def test_a_change_assumes_no_time_zone(rest, path, name, more):
+    for wrong, reason in (("yesterday 14:05", "needs its time zone"), (True, "not true or false"), ("", "integer")):
+        refused = rest.client.post(path, json={name: wrong, **more})
+        assert 400 == refused.status_code
+        assert reason in refused.json()["detail"]

@@ -19,7 +19,7 @@ OPEN = {("POST", "/v1/session"), ("GET", "/v1/me")}
 LARGE = {("PUT", "/v1/keys/{key}"), ("PATCH", "/v1/keys/{key}"), ("POST", "/v1/txn"), ("POST", "/v1/undo")}
 LARGE |= {("POST", f"/v1/roles{rest}") for rest in ("", "/{name}/permissions", "/{name}/permissions/revoke")}
 PATH_VALUES = {"key": "walk", "lease": "1", "member": "1", "part": "watch", "name": "nobody", "role": "none"}
-QUERY_VALUES = {"prefix": "walk", "q": "a", "since": "1", "wait": "0", "seconds": "0.01"}
+QUERY_VALUES = {"at": "10m", "prefix": "walk", "q": "a", "since": "1", "wait": "0", "seconds": "0.01"}
 BODIES = {
     "/v1/txn": {"then": [{"put": "walk", "value": "{}"}]},
     "/v1/undo": {"key": "walk", "to": 1, "dry_run": True},

@@ -1,4 +1,4 @@
-"""/v1/tree, search, history, diff, usage and hot: explore keys, their versions and the space that they use."""
+"""/v1/tree, search, history, diff, revision, usage and hot: explore keys, their versions and their space."""
 
 import time
 from typing import Annotated, Final, Literal
@@ -6,11 +6,13 @@ from typing import Annotated, Final, Literal
 from fastapi import Query
 from pydantic import Field
 
-from quorate.api.http.rest import past
-from quorate.api.http.rest.models import NEXT, PARTIAL, REVISION, Difference, Model, Named, Version
+from quorate.api.http.rest import past, revisions
+from quorate.api.http.rest.models import NEXT, PARTIAL, REVISION, UNDERSTOOD, Difference, Model, Named, Version
 from quorate.api.http.rest.names import Delimiter, KeyOfPath, Prefix, pack_start, split, start_of, text_of
+from quorate.api.http.rest.revisions import OR_TIME, Point, PointOrZero, resolve
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
+from quorate.node import times
 from quorate.proto import explore_pb2 as explore
 from quorate.wire.errors import CallFailed, Code
 
@@ -47,6 +49,7 @@ class Tree(Model):
     partial: bool = Field(description=PARTIAL)
     children: list[Child] = Field(description="Folders and keys in byte order.")
     next: str | None = Field(default=None, description=NEXT)
+    understood: str | None = Field(default=None, description=UNDERSTOOD)
 
 
 class Hit(Named):
@@ -74,6 +77,7 @@ class KeyHistory(Named):
     oldest_revision: int = Field(description="The oldest revision that can be read.")
     versions: list[Version] = Field(description="The versions, newest first.")
     next: int | None = Field(default=None, description="`before` of the following page; missing on the last one.")
+    understood: str | None = Field(default=None, description=UNDERSTOOD)
 
 
 class Differences(Model):
@@ -84,6 +88,15 @@ class Differences(Model):
     partial: bool = Field(description=PARTIAL)
     differences: list[Difference] = Field(description="Each key that differs, in byte order.")
     next: str | None = Field(default=None, description=NEXT)
+    understood: str | None = Field(default=None, description=UNDERSTOOD)
+
+
+class RevisionAt(Model):
+    """The revision of the store at a time."""
+
+    revision: int = Field(description="The last revision that was made in that second or before.", examples=[812])
+    time: str = Field(description="The time as it was understood.", examples=["2026-03-01T14:05:00+01:00"])
+    described: str = Field(description="The same for people.", examples=["2026-03-01 14:05:00 +01:00 (Europe/Berlin)"])
 
 
 class Share(Model):
@@ -138,7 +151,7 @@ async def read_tree(
     cursor: Cursor = "",
     deleted: Annotated[bool, Query(description="Include deleted keys that can be restored.")] = False,
     revision: Annotated[
-        int, Query(ge=0, le=2**38, description="The tree as of this revision; slow for a large, old one. 0: now.")
+        PointOrZero, Query(description=f"The tree as of this revision; slow for a large, old one. 0: now. {OR_TIME}")
     ] = 0,
 ) -> Tree:
     question = explore.Tree(prefix=prefix, delimiter=delimiter.encode(), start=start_of(cursor), deleted=deleted)
@@ -149,6 +162,7 @@ async def read_tree(
                 Code.INVALID_ARGUMENT, "deleted=true lists keys that are missing now: leave out revision"
             )
         question.limit = limit
+        revision = await resolve(store, "revision", revision)
         async with store.alone(store.services.summing):
             answer = await past.tree(store, question, revision)
         children = [_child(prefix, child, deleted) async for child in store.budget.paced(answer.children)]
@@ -246,9 +260,13 @@ async def read_history(
     store: Reader,
     key: KeyOfPath,
     limit: Annotated[int, Query(ge=1, le=1000, description="Maximum number of versions.")] = 100,
-    before: Annotated[int, Query(ge=0, le=2**38, description="Only versions before this revision. 0: all.")] = 0,
+    before: Annotated[
+        PointOrZero, Query(description="Only versions before this revision, or up to this time. 0: all.")
+    ] = 0,
     values: Annotated[bool, Query(description="Include the values.")] = False,
 ) -> KeyHistory:
+    if isinstance(before, str):
+        before = await resolve(store, "before", before) + 1
     answer = await store.explore(history=explore.History(key=key, below=before, limit=limit, values=values))
     if not answer.versions and not before:
         raise CallFailed.of(Code.NOT_FOUND, f"no history of key {text_of(key)}")
@@ -264,13 +282,14 @@ async def read_history(
 @router.get("/diff", summary="Compare the keys at two revisions", response_model_exclude_none=True)
 async def compare(
     store: Reader,
-    since: Annotated[int, Query(ge=1, le=2**38, description="The earlier revision.")],
+    since: Annotated[Point, Query(description=f"The earlier revision. {OR_TIME}")],
     prefix: Prefix,
-    until: Annotated[int, Query(ge=0, le=2**38, description="The later revision. 0: now.")] = 0,
+    until: Annotated[PointOrZero, Query(description=f"The later revision. 0: now. {OR_TIME}")] = 0,
     limit: Annotated[int, Query(ge=1, le=1000, description="Maximum number of keys.")] = 100,
     values: Annotated[bool, Query(description="Include the values.")] = False,
     cursor: Cursor = "",
 ) -> Differences:
+    since, until = await resolve(store, "since", since), await resolve(store, "until", until)
     if until and since > until:
         raise CallFailed.of(Code.INVALID_ARGUMENT, f"since={since} has to be before until={until}")
     question = explore.Differences(
@@ -284,6 +303,21 @@ async def compare(
         differences=[Difference.of(each, values) async for each in store.budget.paced(answer.differences)],
         next=pack_start(answer.next),
     )
+
+
+@router.get("/revision", summary="Find the revision at a time")
+async def find_revision(
+    store: Reader,
+    at: Annotated[str, Query(description=f"A past time, such as {times.EXAMPLES}.", examples=["10m"])],
+    zone: Annotated[str, Query(description="For a time without a zone: `Europe/Berlin` or `-05:00`.")] = "UTC",
+) -> RevisionAt:
+    """The members have to record changes (--record-changes)."""
+    try:
+        default_zone = times.zone_named(zone.replace(" ", "+"))  # a query turns a plus into a space
+    except times.BadTime as reason:
+        raise revisions.bad_time("zone", str(reason)) from None
+    found = await revisions.find(store, "at", at, default_zone)
+    return RevisionAt(revision=found.revision, time=found.instant.isoformat(), described=times.describe(found.instant))
 
 
 @router.get("/usage", summary="Sum up bytes by folder", response_model_exclude_none=True)

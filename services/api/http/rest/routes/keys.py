@@ -16,7 +16,6 @@ from quorate.api.http.rest import deletion, json_text, models
 from quorate.api.http.rest.conditions import ANY, Conditions, revisions_of, tag_of
 from quorate.api.http.rest.models import Deleted, Page, Pair, Stored, Who
 from quorate.api.http.rest.names import (
-    REVISION_MAX,
     Cursor,
     KeyOfPath,
     Prefix,
@@ -26,6 +25,7 @@ from quorate.api.http.rest.names import (
     text_of,
 )
 from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import LARGE_BODY, Conditional, api_router, check_json, precondition_failed
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import kv_pb2
@@ -40,7 +40,7 @@ PATCH_S: Final = 10.0  # of new tries, while other clients change the same value
 BACKOFF_S_MAX: Final = 0.1
 TTL_MAX: Final = 9_000_000_000  # seconds; etcd's limit
 
-Revision = Annotated[int, Query(ge=0, le=REVISION_MAX, description="Read the state at this revision. 0: now.")]
+Revision = Annotated[PointOrZero, Query(description=f"Read the state at this revision. 0: now. {OR_TIME}")]
 Serializable = Annotated[bool, Query(description="Read this member's own state, which may be stale.")]
 
 _ABSENT: Final[dict[int | str, dict[str, Any]]] = {404: {"model": models.Problem, "description": "No such key."}}
@@ -61,7 +61,10 @@ async def list_keys(
     revision: Revision = 0,
     serializable: Serializable = False,
 ) -> Page:
-    start = Cursor.parse(cursor) if cursor else Cursor(revision, prefix, prefix_end(prefix))
+    if cursor:
+        start = Cursor.parse(cursor)
+    else:
+        start = Cursor(await resolve(store, "revision", revision), prefix, prefix_end(prefix))
     wanted = rpc.RangeRequest(
         key=start.key or b"\0",
         range_end=start.range_end,
@@ -95,11 +98,14 @@ async def read_key(
     raw: Annotated[bool, Query(description="Return only the bytes of the value.")] = False,
     who: Who = False,
 ) -> Response:
-    kv = await _present(store, rpc.RangeRequest(key=key, revision=revision, serializable=serializable))
+    at = await resolve(store, "revision", revision)
+    kv = await _present(store, rpc.RangeRequest(key=key, revision=at, serializable=serializable))
     headers = {"ETag": tag_of(kv.mod_revision)}
     if raw:
         return Response(kv.value, media_type="application/octet-stream", headers=headers | RAW_HEADERS)
     pair = Pair.of(kv).model_dump(exclude_none=True)
+    if store.understood:
+        pair["understood"] = store.understood[0]
     if who:
         pair |= (await store.moments({kv.mod_revision: kv.key})).get(kv.mod_revision, {})
     return JSONResponse(pair, headers=headers)

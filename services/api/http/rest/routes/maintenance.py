@@ -4,7 +4,8 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
-from quorate.api.http.rest.models import REVISION, Body, Model
+from quorate.api.http.rest.models import REVISION, UNDERSTOOD, Body, Model
+from quorate.api.http.rest.revisions import OR_TIME, Point, resolve_for_write
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.proto import rpc_pb2 as rpc
@@ -22,8 +23,8 @@ class Alarm(Model):
 class Compaction(Body):
     """The revision to compact."""
 
-    revision: int | None = Field(
-        default=None, ge=1, le=2**38, description="Oldest revision to keep. Default: the current one."
+    revision: Point | None = Field(
+        default=None, description=f"Oldest revision to keep. Default: the current one. {OR_TIME}"
     )
 
     @model_validator(mode="after")
@@ -37,6 +38,7 @@ class Compacted(Model):
 
     compact_revision: int = Field(description="The oldest revision that can be read.")
     revision: int = Field(description=REVISION)
+    understood: str | None = Field(default=None, description=UNDERSTOOD)
 
 
 class Defragmented(Model):
@@ -57,10 +59,11 @@ async def end_alarms(store: Writer) -> list[Alarm]:
     return await _alarms(store, rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE))
 
 
-@router.post("/compact", summary="Compact the history")
+@router.post("/compact", summary="Compact the history", response_model_exclude_none=True)
 async def compact(store: Writer, wanted: Compaction) -> Compacted:
-    revision = wanted.revision
-    if revision is None:
+    if wanted.revision is not None:
+        revision = await resolve_for_write(store, "revision", wanted.revision)
+    else:
         probe = rpc.RangeRequest(key=b"\0", count_only=True)
         revision = (await store.range(probe)).header.revision
     answer = await store.call("KV/Compact", rpc.CompactionRequest(revision=revision), rpc.CompactionResponse)

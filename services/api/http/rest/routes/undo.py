@@ -12,10 +12,11 @@ from typing import Final, Self
 from pydantic import Field, model_validator
 
 from quorate.api.http.rest.budget import PAGE_BYTES, json_bytes
-from quorate.api.http.rest.models import PARTIAL, Body, Difference, Model, Named, Problem
+from quorate.api.http.rest.models import PARTIAL, UNDERSTOOD, Body, Difference, Model, Named, Problem
 from quorate.api.http.rest.names import joined, split, text_of
 from quorate.api.http.rest.problems import Problem as Refusal
 from quorate.api.http.rest.problems import kind_of
+from quorate.api.http.rest.revisions import OR_TIME, Point, resolve_for_write
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, Store
 from quorate.proto import explore_pb2 as explore
@@ -42,7 +43,7 @@ class Undo(Body):
     }
 
     revision: int | None = Field(default=None, ge=2, le=2**38, description="Undo the changes of this revision.")
-    to: int | None = Field(default=None, ge=1, le=2**38, description="Restore the state at this revision.")
+    to: Point | None = Field(default=None, description=f"Restore the state at this revision. {OR_TIME}")
     key: str | None = Field(default=None, description="Only this key.")
     key_base64: str | None = Field(default=None, description="The key in base64, if it is not text.")
     prefix: str | None = Field(default=None, description="All keys with this prefix; an empty text means all keys.")
@@ -80,6 +81,8 @@ class Undone(Model):
     left_out: list[LeftOut] = Field(description="Keys that were not restored, with the reason.")
     partial: bool = Field(description=PARTIAL)
     values_cut: bool | None = Field(default=None, description="With dry_run: later versions lack their `value`.")
+    to: int | None = Field(default=None, description="If `to` was a time: its revision.")
+    understood: str | None = Field(default=None, description=UNDERSTOOD)
 
 
 @router.post(
@@ -92,9 +95,12 @@ class Undone(Model):
 async def undo(store: Reader, wanted: Undo) -> Undone:
     if not wanted.dry_run:
         store.check_writing()
-    since = wanted.to if wanted.to is not None else (wanted.revision or 2) - 1
+    if isinstance(wanted.to, str) and wanted.previewed is not None:  # `10m` would be another revision by now
+        raise CallFailed.of(Code.INVALID_ARGUMENT, "with `previewed`, `to` has to be the `to` of the dry run's answer")
+    since = (wanted.revision or 2) - 1 if wanted.to is None else await resolve_for_write(store, "to", wanted.to)
     found, revision, partial = await _changes(store, wanted, since)
     undone = Undone(restored=0, revision=revision, left_out=[], partial=partial)
+    undone.to = since if store.understood else None
     pending = []
     async for each in store.budget.paced(found):
         if each.before.lease or each.after.lease:

@@ -17,6 +17,7 @@ from quorate.api.http.rest.budget import json_bytes
 from quorate.api.http.rest.models import Model, Who
 from quorate.api.http.rest.names import Prefix, lease_text, query_bytes, split
 from quorate.api.http.rest.problems import TYPE, Problem
+from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import api_router, paced_json
 from quorate.api.http.rest.store import PAIR_BYTES, Reader, Store, readable_parts
 from quorate.api.http.rest.watchers import ended, watching
@@ -74,7 +75,7 @@ async def watch(
     prefix: Prefix,
     key: Annotated[str, Query(description="Only this key.")] = "",
     since: Annotated[
-        int | None, Query(ge=0, le=2**38, description="Send changes after this revision. Default: from now on.")
+        PointOrZero | None, Query(description=f"Send changes after this revision. Default: from now on. {OR_TIME}")
     ] = None,
     initial: Annotated[bool, Query(description="Begin with all existing keys, as `put` events.")] = False,
     previous: Annotated[bool, Query(description="Include the previous version with each change.")] = False,
@@ -96,6 +97,8 @@ async def watch(
         if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) < 13):
             raise CallFailed.of(Code.INVALID_ARGUMENT, "Last-Event-ID has to be a revision")
         since, initial = int(last_event_id), False
+    if since is not None:
+        since = await resolve(store, "since", since)
     only = query_bytes(request, "key")
     if only == b"":
         raise CallFailed.of(Code.INVALID_ARGUMENT, "key is empty: name a key, or leave it out to follow all keys")
