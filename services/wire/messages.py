@@ -164,6 +164,15 @@ class Op(IntEnum):
     EXPLORE = 60  # explore.Question, answered with explore.Answer; accepted only from the api of the same node
 
 
+CAUSES: Final[dict[int, str]] = {  # the operations that change keys, as users see them
+    Op.PUT: "put",
+    Op.DELETE_RANGE: "delete",
+    Op.TXN: "transaction",
+    Op.LEASE_REVOKE: "lease-revoked",
+    Op.LEASE_EXPIRE: "lease-ended",
+}
+
+
 # --- commands and chunks ---------------------------------------------------------------------------------------------
 
 COMMAND: Final = Struct("<BBHI")  # op, flags (0), length of the caller's identity, length of the body

@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validat
 from quorate.api.http.rest.names import lease_text, split
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
-from quorate.wire.messages import Op
+from quorate.wire.messages import CAUSES
 
 KEY_BASE64: Final = "The key in base64, if it is not text."
 VALUE_BASE64: Final = "The value in base64, if it is not text."
@@ -22,13 +22,6 @@ UNDERSTOOD: Final = "If a time was given for a revision: that time with its zone
 TIME: Final = "Time of the change, by the clock of the member that received it. Missing if not recorded."
 USER: Final = "User who made the change. Missing if users were not checked, or if the cluster made it."
 CAUSE: Final = "`put`, `delete`, `transaction`, `lease-revoked` or `lease-ended`."
-CAUSES: Final = {
-    Op.PUT: "put",
-    Op.DELETE_RANGE: "delete",
-    Op.TXN: "transaction",
-    Op.LEASE_REVOKE: "lease-revoked",
-    Op.LEASE_EXPIRE: "lease-ended",
-}
 
 Who = Annotated[
     bool, Query(description="Include time, user and cause of changes, if the members record them (--record-changes).")
@@ -227,7 +220,7 @@ def moment(version: explore.Version) -> dict[str, Any]:
     if version.user:
         found["user"] = version.user
     if version.cause in CAUSES:
-        found["cause"] = CAUSES[Op(version.cause)]
+        found["cause"] = CAUSES[version.cause]
     return found
 
 
