@@ -35,6 +35,10 @@ SECTIONS: Final = {  # heading of the help -> command -> (module:attribute, one 
         "undo": ("quorate.ctl.keys.explore:undo", "Undoes a change, or restores a key or prefix"),
         "usage": ("quorate.ctl.keys.explore:usage", "Sums up what fills the store by folder"),
     },
+    "Commands for files of keys": {
+        "export": ("quorate.ctl.keyfiles.exporting:export", "Writes the keys below a prefix as JSON or YAML"),
+        "import": ("quorate.ctl.keyfiles.importing:import_", "Writes the keys of a file to the cluster"),
+    },
     "Cluster maintenance commands": {
         "alarm": ("quorate.ctl.admin.alarm:alarm", "Alarm related commands"),
         "backup": ("quorate.ctl.admin.backup:backup", "Lists, makes and verifies continuous backups"),
@@ -66,7 +70,7 @@ SECTIONS: Final = {  # heading of the help -> command -> (module:attribute, one 
 COMMANDS: Final = {name: path for section in SECTIONS.values() for name, path in section.items()}
 
 cli = LazyGroup(PROGRAM, sections=SECTIONS, help="A command line client for Quorate and etcd.")
-cli.own = frozenset(SECTIONS["Exploring commands"])
+cli.own = frozenset(SECTIONS["Exploring commands"] | SECTIONS["Commands for files of keys"])
 
 
 def main() -> None:

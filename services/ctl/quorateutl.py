@@ -9,6 +9,7 @@ from quorate.ctl.completion import offline_completion
 from quorate.ctl.files.backup import hashkv, snapshot, tables, version
 from quorate.ctl.files.certificates import cert
 from quorate.ctl.files.continuous import restore_command
+from quorate.ctl.files.export import export
 from quorate.ctl.files.offline import defrag, migrate
 from quorate.ctl.importer.command import import_command
 from quorate.node.settings.cobra import help_of
@@ -26,7 +27,7 @@ def help_command(words: tuple[str, ...]) -> None:
     click.echo(help_of(words))
 
 
-for command in (cert, offline_completion, defrag, hashkv, import_command, migrate, snapshot, tables, version):
+for command in (cert, offline_completion, defrag, export, hashkv, import_command, migrate, snapshot, tables, version):
     main.add_command(command)
 main.add_command(restore_command)
 

@@ -32,11 +32,7 @@ class Rest:
     """
 
     def __init__(self, settings: Settings, within_s: float = 0.0) -> None:
-        if settings.write_out not in FORMATS:
-            raise Failure(
-                f"{settings.write_out} is no output format of this command: use simple, json, table or fields",
-                BAD_FEATURE,
-            )
+        check_format(settings)
         self._settings = settings
         self._timeout_s = settings.command_timeout or COMMAND_TIMEOUT_S + FIRST_S + within_s
         self._token = settings.auth_jwt_token
@@ -125,6 +121,13 @@ class _PathConnection(http.client.HTTPConnection):
         self.sock.connect(self._path)
         if self._context is not None:
             self.sock = self._context.wrap_socket(self.sock, server_hostname="localhost")
+
+
+def check_format(settings: Settings) -> None:
+    """Failure for an output format that only etcd's messages have."""
+    if settings.write_out not in FORMATS:
+        text = f"{settings.write_out} is no output format of this command: use simple, json, table or fields"
+        raise Failure(text, BAD_FEATURE)
 
 
 def path_of(key: bytes) -> str:

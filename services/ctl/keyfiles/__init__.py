@@ -1,0 +1,1 @@
+"""`quoratectl export` and `import`: keys in JSON and YAML files."""

@@ -1,0 +1,58 @@
+"""Reads any number of stored keys at one revision, in pieces of bounded size."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from quorate.client import methods
+from quorate.client.connection import Connection
+from quorate.client.errors import EtcdError
+from quorate.client.ranges import prefix_range
+from quorate.ctl.keys.kv import PATH
+from quorate.proto.kv_pb2 import KeyValue
+from quorate.proto.rpc_pb2 import RangeRequest, RangeStreamResponse, RequestOp, TxnRequest
+
+READING_TXN: Final = replace(methods.TXN, is_read=True)  # may be sent again
+PAGE_KEYS_FIRST: Final = 100
+PAGE_BYTES: Final = 4 << 20  # the number of keys is adapted to this size
+
+
+async def count(connection: Connection, prefix: bytes, revision: int = 0) -> tuple[int, int]:
+    """The number of keys below a prefix at a revision, and that revision. 0 is the current one."""
+    key, range_end = prefix_range(prefix)
+    request = RangeRequest(key=key, range_end=range_end, revision=revision, count_only=True)
+    answer = await connection.call(methods.RANGE, request)
+    return answer.count, revision or answer.header.revision
+
+
+async def below(connection: Connection, prefix: bytes, revision: int) -> AsyncIterator[Sequence[KeyValue]]:
+    """The pairs below a prefix, in key order.
+
+    A server counts the rest of the range for each page, so pages serve only if the stream is missing or breaks.
+    """
+    key, range_end = prefix_range(prefix)
+    request = RangeRequest(key=key, range_end=range_end, revision=revision)
+    try:
+        async for piece in await connection.download(PATH, request.SerializeToString(), RangeStreamResponse.FromString):
+            if pairs := piece.range_response.kvs:
+                request.key = pairs[-1].key + b"\0"
+                yield pairs
+        return
+    except EtcdError:  # the pages raise it again if it is the cluster's answer, and else go on at any member
+        request.limit = PAGE_KEYS_FIRST
+    while True:
+        page = await connection.call(methods.RANGE, request)
+        yield page.kvs
+        if not page.more:
+            return
+        request.key = page.kvs[-1].key + b"\0"
+        request.limit = max(1, min(2 * request.limit, request.limit * PAGE_BYTES // page.ByteSize()))
+
+
+async def each(connection: Connection, keys: Sequence[bytes], revision: int) -> tuple[list[KeyValue], int]:
+    """The pairs of those keys that exist at a revision, and that revision. The keys have to fit one transaction."""
+    reads = [RequestOp(request_range=RangeRequest(key=key, revision=revision)) for key in keys]
+    answer = await connection.call(READING_TXN, TxnRequest(success=reads))
+    return [pair for one in answer.responses for pair in one.response_range.kvs], revision or answer.header.revision
