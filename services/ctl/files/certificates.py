@@ -1,4 +1,4 @@
-"""`quorateutl cert`: create, show and check the certificates of a cluster."""
+"""`quorateutl cert`: create, renew, show and check the certificates of a cluster."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from io import BytesIO
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -15,14 +16,17 @@ from click.core import ParameterSource
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from quorate.ctl.commands import FileGroup
 from quorate.ctl.files import cfssl
+from quorate.ctl.output.whole_files import replace_file
 from quorate.node.tls import certificates, pem
 from quorate.node.tls.certificates import Issued, Purpose, Subject
 
 CA_DAYS = 3650
 DAYS = 365
+DAYS_MAX = 36500
 LEAVES = [Purpose.SERVER.value, Purpose.PEER.value, Purpose.CLIENT.value]
 
 Result = TypeVar("Result")
@@ -35,7 +39,7 @@ key_option = click.option(
 
 @click.group("cert", cls=FileGroup)
 def cert() -> None:
-    """Make, show and check certificates."""
+    """Make, renew, show and check certificates."""
 
 
 @cert.command("cluster", short_help="Everything a cluster needs, in one go.")
@@ -131,6 +135,43 @@ def issue(
     _save(directory, name, _make(subject, purpose, valid, authority))
 
 
+@cert.command("renew", short_help="Sign certificates again, also with another CA.")
+@click.argument("directory", type=click.Path(path_type=Path, exists=True, file_okay=False))
+@click.argument("names", nargs=-1)
+@click.option("--ca", "ca_directory", type=click.Path(path_type=Path), help="Directory of the CA; default DIRECTORY.")
+@click.option("--days", type=click.IntRange(1, DAYS_MAX), help="Validity from now; default as long as before.")
+def renew(directory: Path, names: tuple[str, ...], ca_directory: Path | None, days: int | None) -> None:
+    """Replace NAME.pem in DIRECTORY by a certificate with the same names, uses and key. Without names: every
+    certificate but those of CAs. Running members use the new files for their next connections."""
+    authority = _existing_authority(ca_directory or directory)
+    if problem := _problem(authority.certificate, datetime.now(UTC), timedelta(0), None):
+        raise click.ClickException(f"the CA is of no use ({problem}): make a new one, and name it with --ca")
+    named = [directory / f"{name.removesuffix('.pem')}.pem" for name in names]
+    paths = named or [path for path in sorted(directory.glob("*.pem")) if _read(partial(_has_leaf, path))]
+    if not paths:
+        raise click.ClickException(f"{directory} holds no certificate to renew")
+    valid = timedelta(days=days) if days else None
+    renewed = {path: _read(partial(_renewed, path, authority, valid)) for path in paths}  # before anything is written
+    for path, certificate in renewed.items():
+        _read(partial(replace_file, path, BytesIO(certificate.public_bytes(Encoding.PEM))))
+        until = min(certificate.not_valid_after_utc, authority.certificate.not_valid_after_utc)
+        reason = "" if until == certificate.not_valid_after_utc else ", when its CA expires"
+        click.echo(f"{path}: good until {until:%Y-%m-%d}{reason}")
+
+
+def _has_leaf(path: Path) -> bool:
+    return bool(pem.blocks(path.read_bytes(), "CERTIFICATE")) and not all(map(_is_authority, _certificates(path)))
+
+
+def _renewed(path: Path, authority: Issued, valid: timedelta | None) -> x509.Certificate:
+    old = _certificates(path)[0]
+    if _is_authority(old):
+        raise ValueError(f"{path} is a CA: make a new one with `cert ca`, and renew the others with --ca")
+    if pem.plain(path.read_bytes()).count(b"-----BEGIN ") > 1:
+        raise ValueError(f"{path} also holds a key or a chain, which would be lost: give the certificate its own file")
+    return certificates.renew(old, authority, valid)
+
+
 @cert.command("show")
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True, dir_okay=False))
 def show(files: tuple[Path, ...]) -> None:
@@ -194,9 +235,6 @@ def _description(certificate: x509.Certificate) -> list[tuple[str, str]]:
         kind = f"ECDSA {key.key_size}"
     elif isinstance(key, rsa.RSAPublicKey):
         kind = f"RSA {key.key_size}"
-    is_authority = any(
-        extension.value.ca for extension in certificate.extensions if isinstance(extension.value, x509.BasicConstraints)
-    )
     return [
         ("subject", certificate.subject.rfc4514_string()),
         ("issuer", certificate.issuer.rfc4514_string()),
@@ -207,8 +245,12 @@ def _description(certificate: x509.Certificate) -> list[tuple[str, str]]:
         ),
         ("hosts", ", ".join(certificates.hosts_of(certificate)) or "none"),
         ("key", kind),
-        ("ca", "yes" if is_authority else "no"),
+        ("ca", "yes" if _is_authority(certificate) else "no"),
     ]
+
+
+def _is_authority(certificate: x509.Certificate) -> bool:
+    return any(each.value.ca for each in certificate.extensions if isinstance(each.value, x509.BasicConstraints))
 
 
 def _certificates(path: Path) -> list[x509.Certificate]:

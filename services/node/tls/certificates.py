@@ -26,6 +26,7 @@ from quorate.node.tls import pem
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
 _CURVES: dict[int, type[ec.EllipticCurve]] = {256: ec.SECP256R1, 384: ec.SECP384R1, 521: ec.SECP521R1}
 _CLOCK_SKEW = timedelta(minutes=5)  # backdates certificates, for machines whose clock is slow
+_OF_THE_ISSUER = (x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess, x509.CRLDistributionPoints)
 
 
 class Purpose(StrEnum):
@@ -122,6 +123,26 @@ def issue(
         names = [_general_name(host) for host in subject.hosts]
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=not subject.common_name)
     return Issued(builder.sign(signer, digest), key)
+
+
+def renew(old: x509.Certificate, issuer: Issued, valid: timedelta | None = None) -> x509.Certificate:
+    """A certificate with the names, uses and key of the old one, valid from now; by default for as long as that was."""
+    start = datetime.now(UTC)
+    valid = valid or old.not_valid_after_utc - old.not_valid_before_utc - _CLOCK_SKEW
+    builder = (
+        x509.CertificateBuilder()
+        .subject_name(old.subject)
+        .issuer_name(issuer.certificate.subject)
+        .public_key(old.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(start - _CLOCK_SKEW)
+        .not_valid_after(start + valid)
+        .add_extension(_authority_key(issuer.certificate, issuer.key), critical=False)
+    )
+    for extension in old.extensions:
+        if not isinstance(extension.value, _OF_THE_ISSUER):
+            builder = builder.add_extension(extension.value, extension.critical)
+    return builder.sign(issuer.key, None if isinstance(issuer.key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
 
 
 def _name_oid(short: str) -> x509.ObjectIdentifier:

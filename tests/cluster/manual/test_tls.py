@@ -22,3 +22,15 @@ def test_the_documented_tls_commands_work(tmp_path: Path) -> None:
     assert told.startswith("OK\nfoo\nbar\n")
     assert '"health":"true"' in told
     assert '"name":"m1"' in told
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not etcdctls(), reason="etcdctl is not installed")
+def test_certificates_are_renewed_and_the_ca_is_rotated_without_a_restart(tmp_path: Path) -> None:
+    cluster = document.blocks("tls.md", "Three members with TLS")
+    with document.shell(tmp_path) as shell:
+        shell.play(cluster)
+        for heading in document.headings("rotation.md"):
+            shell.play(document.blocks("rotation.md", heading))
+        # Open connections prove nothing about the peer ports: a restarted member has to dial and be dialled anew.
+        shell.play(cluster[-3:])

@@ -230,3 +230,39 @@ def test_every_list_of_a_crl_file_counts_despite_other_text(tmp_path: Path) -> N
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         (tmp_path / "crl.pem").write_bytes(text.replace("\n", "\r\n").encode(encoding))
         assert certificates.revoked_serials(tmp_path / "crl.pem") == {7, 8}
+
+
+@pytest.mark.parametrize("key", ["ecdsa:384", "ed25519"])
+def test_a_renewed_certificate_differs_only_in_issuer_serial_and_time(tmp_path, key):
+    old, new = tmp_path / "old", tmp_path / "new"
+    run("cluster", old, "--member", "m1=10.0.0.1,m1.example", "--days", "10")
+    run("issue", old, "proxy", "--profile", "client", "--no-cn", "--days", "10")
+    run("ca", new, "--key", key)
+    (old / "client.pem").chmod(0o640)
+    before = {path: path.read_bytes() for path in old.iterdir()}
+    assert 0 == run("renew", old, "--ca", new).exit_code
+    changed = [path for path in old.iterdir() if path.read_bytes() != before[path]]
+    assert {"m1-server", "m1-peer", "client", "proxy"} == {path.stem for path in changed}
+    assert 0o640 == (old / "client.pem").stat().st_mode & 0o777
+    assert 0 == run("check", "--ca", new / "ca.pem", "--days", "9", *changed).exit_code
+
+    def lasting(certificate):
+        extensions = {each for each in certificate.extensions if each.oid != x509.AuthorityKeyIdentifier.oid}
+        length = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+        return certificate.subject, certificate.public_key(), extensions, length
+
+    for path in changed:
+        assert lasting(certificates.load(before[path])) == lasting(certificates.load(path.read_bytes()))
+    assert "when its CA expires" in run("renew", old, "client", "--days", "9999").output
+
+
+@pytest.mark.parametrize(
+    ("name", "reason"),
+    [("ca", "is a CA"), ("both", "would be lost"), ("client-key", "no certificate"), ("x", "no such")],
+)
+def test_nothing_is_renewed_if_one_file_cannot_be(tmp_path, name, reason):
+    run("cluster", tmp_path, "--member", "m1=10.0.0.1")
+    before = (tmp_path / "client.pem").read_bytes()
+    (tmp_path / "both.pem").write_bytes(before + (tmp_path / "client-key.pem").read_bytes())
+    assert reason in run("renew", tmp_path, "client", name).output
+    assert before == (tmp_path / "client.pem").read_bytes()
