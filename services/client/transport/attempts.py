@@ -12,8 +12,7 @@ The rule of this file: never resend a request that could then be executed twice.
 import asyncio
 import random
 import time
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.client import errors
 from quorate.client.errors import ConnectError, EtcdError, LateError, OutcomeUnknownError
@@ -30,8 +29,7 @@ PING_S: Final = 1.0
 LOST_CODES: Final = frozenset({errors.UNAVAILABLE, errors.DEADLINE_EXCEEDED, errors.CANCELLED})
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(NamedTuple):
     """A unary call, ready to be sent."""
 
     path: str

@@ -9,8 +9,7 @@ is always open, so that one slow stream cannot block the others.
 
 import struct
 from collections import deque
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from hpack import Decoder, HPACKError
 
@@ -37,8 +36,7 @@ class ProtocolError(Exception):
     """The peer violated HTTP/2 or uses another protocol; the connection is unusable."""
 
 
-@dataclass(frozen=True, slots=True)
-class Headers:
+class Headers(NamedTuple):
     """Headers or trailers of an answer; `ends` if nothing follows on the stream."""
 
     stream_id: int
@@ -46,8 +44,7 @@ class Headers:
     ends: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Data:
+class Data(NamedTuple):
     """Some bytes of an answer. Pass their number to `Session.consumed` after use."""
 
     stream_id: int
@@ -56,16 +53,14 @@ class Data:
     ends: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Reset:
+class Reset(NamedTuple):
     """The server ended a stream with an error code of RFC 9113, section 7."""
 
     stream_id: int
     code: int
 
 
-@dataclass(frozen=True, slots=True)
-class GoAway:
+class GoAway(NamedTuple):
     """The server accepts no more streams, and has not processed those above `last_stream_id`."""
 
     last_stream_id: int
@@ -73,12 +68,10 @@ class GoAway:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
 class Settings:
     """The server has sent its settings, so it speaks HTTP/2 and is responsive."""
 
 
-@dataclass(frozen=True, slots=True)
 class Pong:
     """The answer to a ping."""
 

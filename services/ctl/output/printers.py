@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
@@ -13,8 +12,7 @@ from quorate.ctl.failures import BAD_FEATURE, Failure
 from quorate.proto import rpc_pb2 as rpc
 
 
-@dataclass(frozen=True, slots=True)
-class EndpointHealth:
+class EndpointHealth(NamedTuple):
     """The health of one endpoint. `took` is a duration in Go's format; `error` is empty if the endpoint is healthy."""
 
     endpoint: str
@@ -23,16 +21,14 @@ class EndpointHealth:
     error: str
 
 
-@dataclass(frozen=True, slots=True)
-class EndpointStatus:
+class EndpointStatus(NamedTuple):
     """The status of one endpoint."""
 
     endpoint: str
     status: rpc.StatusResponse
 
 
-@dataclass(frozen=True, slots=True)
-class EndpointHash:
+class EndpointHash(NamedTuple):
     """The checksum of one endpoint's keys."""
 
     endpoint: str
