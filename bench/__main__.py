@@ -8,6 +8,7 @@ from pathlib import Path
 
 from bench import report
 from bench.cases.auth import AUTH_CASES
+from bench.cases.backups import BACKUP_CASES
 from bench.cases.basic import CASES, Case, Context
 from bench.cases.failover import FAILOVER_CASES
 from bench.cases.footprint import FOOTPRINT_CASES
@@ -29,6 +30,7 @@ ALL = (
     *AUTH_CASES,
     *TLS_CASES,
     *MAINTENANCE_CASES,
+    *BACKUP_CASES,
     *QUESTION_CASES,
     *FAILOVER_CASES,
     *GO_CASES,

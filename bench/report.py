@@ -25,6 +25,8 @@ WORDS: Final = {
     "keys_only_ms": "keys only",
     "whole_ms": "with values",
     "kept": "share of the throughput that is left",
+    "of_plain": "multiple of a plain restore",
+    "of_tenth": "multiple of a tenth of the data",
     "watcher_bytes": "memory per watcher",
     "put_p99_grew": "growth of the 99th percentile",
 }

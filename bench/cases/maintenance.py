@@ -41,7 +41,7 @@ def _key(number: int) -> bytes:
     return b"filled/%08d" % number
 
 
-def _fill(node: servers.Node, megabytes: int) -> int:
+def fill(node: servers.Node, megabytes: int) -> int:
     """Write this much data over the keys' earlier values. Returns the last revision."""
     pairs = megabytes * PAIRS_PER_MEGABYTE
     revision = 0
@@ -62,7 +62,7 @@ def _kept(context: Context, name: str, megabytes: int) -> servers.Cluster:
         cluster = servers.cluster(context.product, 1, context.parent, FLAGS)
         context.kept[name] = context.stack.enter_context(cluster)
         cluster.start()
-        _fill(cluster.nodes[0], megabytes)
+        fill(cluster.nodes[0], megabytes)
     else:
         cluster.start()
     return cluster
@@ -146,7 +146,7 @@ def defragment(context: Context) -> Figures:
     cluster = _kept(context, "half", context.megabytes // 2)
     try:
         node = cluster.nodes[0]
-        revision = _fill(node, context.megabytes // 2)
+        revision = fill(node, context.megabytes // 2)
         node.call(messages.KV_COMPACT, messages.number(1, revision) + messages.number(2, 1))
         seconds = context.seconds if context.quick else DEFRAGMENT_S
         before = node.status()["db_size"]
