@@ -4,7 +4,8 @@ FROM python:3.15-slim AS base
 WORKDIR /src
 COPY pyproject.toml constraints.txt ./
 RUN python -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
-        print(*project["dependencies"], *project["optional-dependencies"]["tracing"], sep="\n")' > requirements.txt \
+        print(*project["dependencies"], \
+            *(each for extra in ("tracing", "s3", "encryption") for each in project["optional-dependencies"][extra]), sep="\n")' > requirements.txt \
     && pip install --no-cache-dir --disable-pip-version-check --constraint constraints.txt --requirement requirements.txt
 COPY README.md LICENSE supervisord.conf ./
 COPY services services

@@ -42,7 +42,8 @@ def test_the_oldest_python_and_that_of_the_image_are_tested() -> None:
 def test_every_dependency_has_a_tested_version_within_its_bounds() -> None:
     pins = re.findall(r"^([\w.-]+)==(\S+)", (ROOT / "constraints.txt").read_text(), re.MULTILINE)
     tested = {canonicalize_name(name): version for name, version in pins}
-    for wanted in map(Requirement, (*PROJECT["dependencies"], *PROJECT["optional-dependencies"]["tracing"])):
+    extras = [each for name, extra in PROJECT["optional-dependencies"].items() if name != "dev" for each in extra]
+    for wanted in map(Requirement, (*PROJECT["dependencies"], *extras)):
         assert tested[canonicalize_name(wanted.name)] in wanted.specifier, wanted
 
 

@@ -31,6 +31,8 @@ jobs:
             packages: iproute2
           - name: long tests
             run: make test-long REPEAT=late
+            packages: age
+            conda: rclone # Debian's cannot serve S3
           - name: other seeds
             run: QUORATE_SEED="$GITHUB_RUN_NUMBER" make test-all REPEAT=late
           - name: simulation
@@ -52,6 +54,14 @@ jobs:
           fetch-depth: 0 # tests run earlier releases
       - uses: ./.github/actions/tools
       - run: .ci/prepare ${{ matrix.packages }}
+      - if: matrix.conda
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-root-path: /tmp/micromamba
+          environment-name: tools
+          create-args: --channel conda-forge ${{ matrix.conda }}
+      - if: matrix.conda
+        run: ln -s /tmp/micromamba/envs/tools/bin/${{ matrix.conda }} /usr/local/bin
       - run: ${{ matrix.run }}
       - if: failure()
         uses: actions/upload-artifact@v4

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-import os
 import sqlite3
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 
 from quorate.backup import catalog
-from quorate.backup.archive import Archive, BadFile
+from quorate.backup.archive import ROOT, Archive, BadFile
 from quorate.backup.catalog import History, Point, Segment, time_text
 from quorate.backup.encryption import Keys
 from quorate.backup.targets import open_target, sentence
@@ -27,7 +26,7 @@ from quorate.node.backups import address_of, check_packages
 from quorate.node.process.lifecycle import OperatorError
 from quorate.storage.db.schema import DamagedDatabase
 
-FAULTS_SHOWN = 5
+FAULTS_SHOWN: Final = 5
 
 
 class Unreachable(click.ClickException):
@@ -160,7 +159,10 @@ def _archive(place: str, key_file: str) -> Archive:
     if isinstance(address, Path):
         if address.is_file():
             raise BadArguments(f"{place} is a file: use `quorateutl snapshot restore`")
-        os.listdir(address)  # noqa: PTH208 - only for its error
+        if ROOT not in [path.name for path in address.iterdir()]:
+            for inner in [address, *address.parents][:3]:
+                if inner.name == ROOT:
+                    raise BadArguments(f"{place} is a part of a backup: name {inner.parent} itself")
     return Archive(open_target(address), keys)
 
 

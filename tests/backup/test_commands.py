@@ -1,0 +1,164 @@
+"""`quorateutl restore` and the flags of a node: what they print, and how they refuse."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from harness.programs import reference
+from quorate.api.http.rest import findings
+from quorate.backup.encryption import Keys
+from quorate.ctl import quorateutl
+from quorate.node.backups import Bucket, State, address_of, secret_keys
+from quorate.node.settings import flags, validation
+from quorate.node.settings.config import Config
+from tests.backup.test_files import key_file
+from tests.backup.world import content_of, write
+
+TWO = ("--name=a", "--initial-cluster=a=http://localhost:2380,b=http://localhost:2381")
+
+
+@pytest.fixture
+def node(world):
+    world.clock.now = 1_700_000_000.0  # 2023-11-14T22:13:20Z
+    made = world.node("m1")
+    write(world, made, 5)
+    made.shipper.finish()
+    return made
+
+
+def restore(world, *words, place=None):
+    arguments = ["restore", str(place or world.place), f"--data-dir={world.directory / 'new'}", *words]
+    return CliRunner().invoke(quorateutl.main, arguments, catch_exceptions=False)
+
+
+def test_the_flags_that_are_printed_give_the_other_members_the_same_state(world, node):
+    first = restore(world, "--at=2023-11-14 23:13:22 +01:00", *TWO)
+    assert "restored revision 3 " in first.stdout
+    database = Config(data_dir=str(world.directory / "new")).database_path
+    expected = content_of(database)
+    shutil.rmtree(world.directory / "new")
+    assert 0 == restore(world, *first.stdout.rpartition(" with ")[2].split(), *TWO).exit_code
+    assert expected == content_of(database)
+
+
+def test_the_ends_of_a_listed_period_can_be_restored(world, node):
+    ((span,),) = (each["spans"] for each in json.loads(restore(world, "--list", "-w", "json").stdout)["histories"])
+    for end in span.values():
+        assert f"restored revision {end['revision']} " in restore(world, f"--at={end['time']}").stdout
+        shutil.rmtree(world.directory / "new")
+
+
+def test_the_revision_can_be_raised(world, node):
+    assert 0 == restore(world, "--revision=4", "--bump-revision=1000", "--mark-compacted").exit_code
+    assert (1004, 1004) == content_of(Config(data_dir=str(world.directory / "new")).database_path)[:2]
+
+
+def test_a_refusal_is_a_sentence_and_creates_nothing(world, node):
+    (world.directory / "empty").mkdir()
+    refusals = [
+        (None, ["--at=1m", "--revision=2"], "not both"),
+        (None, ["--at="], "is not a time"),
+        (None, ["--at=10"], "could be a revision or a time"),
+        (None, ["--at=10m", *TWO], "give all of them --at 20"),
+        (None, ["--at=10m"], "does not have the state of"),
+        (None, ["--revision=0"], "--revision"),
+        (None, ["--revision=99"], "does not have revision 99"),
+        (None, ["--history=nothing"], "there is no such history"),
+        (None, ["--backup-key-file=/nonexistent"], "cannot read /nonexistent"),
+        (None, ["--bump-revision=5"], "--mark-compacted required"),
+        (None, ["--name=other"], "other"),
+        (None, ["more"], "exactly one argument"),
+        (world.directory / "absent", [], "absent: no such file or directory"),
+        (world.directory / "empty", [], "there is no backup"),
+        (world.place / "v1", [], f"name {world.place} itself"),
+        (world.files()[0].parent, [], f"name {world.place} itself"),
+        (world.files("full.db")[0], [], "use `quorateutl snapshot restore`"),
+        ("https://example.com/x", [], "is no kind of target"),
+    ]
+    for place, words, sentence in refusals:
+        result = restore(world, *words, place=place)
+        assert (True, True) == (result.exit_code != 0, sentence in result.stderr), result.stderr
+        assert not (world.directory / "new").exists()
+
+
+def test_a_directory_with_data_is_not_overwritten(world, node):
+    assert 0 == restore(world).exit_code
+    assert "not empty" in restore(world).stderr
+
+
+@pytest.mark.thorough
+def test_the_tools_of_age_and_etcd_read_a_full_backup(world):
+    if shutil.which("age") is None or not reference.server():
+        pytest.skip("needs age on PATH, and `make etcd`")
+    subprocess.run(["age-keygen", "-o", key := world.directory / "key"], check=True)
+    world.keys = Keys(key)
+    write(world, world.node("m1"), 1)
+    plain, etcdutl = world.directory / "plain.db", Path(reference.server()).with_name("etcdutl")
+    subprocess.run(["age", "--decrypt", "--identity", key, "-o", plain, *world.files("full.db")], check=True)
+    subprocess.run([etcdutl, "snapshot", "restore", plain, "--data-dir", world.directory / "etcd"], check=True)
+
+
+@pytest.mark.parametrize(
+    ("text", "address"),
+    [
+        ("s3://b1", Bucket("b1", "")),
+        ("S3://b1/a//b/", Bucket("b1", "a/b/")),
+        ("file:///mnt/x", Path("/mnt/x")),
+        ("x", Path.cwd() / "x"),
+    ],
+)
+def test_addresses(text, address):
+    assert address == address_of(text)
+
+
+@pytest.mark.parametrize(
+    ("settings", "sentence"),
+    [
+        ({"backup_to": "s3://"}, "followed by a bucket's name"),
+        ({"backup_to": "s3://host:9000/bucket"}, "AWS_ENDPOINT_URL"),
+        ({"backup_to": "s3://key:hidden@bucket"}, "holds no keys"),
+        ({"backup_to": "s3:/bucket"}, "write a directory or s3://"),
+        ({"backup_to": "gs://bucket"}, "write a directory or s3://"),
+        ({"backup_to": "/data/x/../backups", "data_dir": "/data"}, "lies in the data directory"),
+        ({"backup_key_file": "key"}, "needs --backup-to"),
+        ({"backup_to": "/x", "backup_full_interval": 0}, "at least 1s"),
+        ({"backup_to": "/x", "backup_retention": -1}, "--backup-retention cannot be negative"),
+    ],
+)
+def test_settings_that_cannot_work_are_refused(settings, sentence):
+    with pytest.raises(validation.Invalid, match=sentence) as refusal:
+        validation.check(config := Config(**settings))
+    assert "hidden" not in f"{refusal.value} {flags.in_force(config)}"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_key_file_may_come_from_windows(tmp_path, encoding):
+    file = key_file(tmp_path)
+    expected = Keys(file).public
+    file.write_bytes(file.read_text().replace("\n", " \r\n").encode(encoding))
+    assert expected == Keys(file).public
+
+
+@pytest.mark.parametrize("content", [b"", b"# nothing\n", b"hidden\n", b"age1hidden\n", b"\xff\xfe\xfd"])
+def test_a_file_without_a_key_is_refused_and_not_quoted(tmp_path, content):
+    (tmp_path / "key").write_bytes(content)
+    with pytest.raises(ValueError, match="age-keygen") as refusal:
+        secret_keys(tmp_path / "key")
+    assert "hidden" not in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("state", "age_s", "kinds"),
+    [
+        (State(covered_at=1), 10, []),
+        (State(covered_at=1), 31, ["backup-old"]),
+        (State(problem="full"), 1, ["backup-fails"]),
+        (State(verification_problem="cut"), 31, ["backup-old", "backup-damaged"]),
+    ],
+)
+def test_findings(state, age_s, kinds):
+    assert kinds == [finding.type for finding in findings.of_backup(state, age_s)]
