@@ -14,7 +14,7 @@ import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imp
 from quorate.backup import api_link, catalog
 from quorate.backup.archive import Archive, full_name
 from quorate.backup.jobs import in_background
-from quorate.backup.shipper import Shipper, Surroundings
+from quorate.backup.shipper import Refused, Shipper, Surroundings
 from quorate.backup.sightings import Sightings
 from quorate.backup.verifier import Verifier
 from quorate.node.backups import State
@@ -27,6 +27,7 @@ from quorate.wire import system
 TURN_S: Final = 0.1  # the resolution of times in the backup
 TURN_S_MAX: Final = 1.0
 REST_SHARE: Final = 10  # the pause after a turn is at least this many times its processor time
+BEGIN_S: Final = 30.0  # of a requested full backup
 FINISH_S: Final = 3.0  # for the last piece; supervisor waits five
 
 
@@ -87,7 +88,11 @@ def listed(archive: Archive) -> dict[str, Any]:
 
 
 def made(shipper: Shipper) -> dict[str, Any]:
-    first = shipper.request_full().result()
+    future = shipper.request_full()
+    if not wait([future], BEGIN_S).done and future.cancel():
+        reasons = "another one is running, the target does not answer, or this member reaches no majority"
+        raise Refused(f"the full backup did not begin within {BEGIN_S:g} s: {reasons}")
+    first = future.result()
     return {**catalog.state_of(first), "file": full_name(first.history, first.segment)}
 
 

@@ -11,12 +11,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
+from typing import Final
 
 from quorate.backup.archive import Archive, BadFile, Locked, cluster_of, new_history
 from quorate.backup.pieces import Header
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes
 from quorate.storage.backup.changes import Overtaken, Position, Source
+
+# Beside the database: the history that it was restored from. Its cluster may still run and write there.
+RESTORED_FROM: Final = "restored-from"
 
 # The member's status after a linearizable read, and its members; None without a quorum.
 Confirm = Callable[[], tuple[rpc_pb2.StatusResponse, rpc_pb2.MemberListResponse] | None]
@@ -43,6 +47,8 @@ class Kinship:
         self._confirm = confirm
         self._note = note
         self._foreign: set[str] = set()
+        with suppress(OSError, ValueError):
+            self._foreign.add(source.path.with_name(RESTORED_FROM).read_text())
         with suppress(OSError, ValueError):
             if cluster_of(noted := note.read_text()) == cluster_id and noted.replace("-", "").isalnum():
                 self.history = noted
@@ -71,14 +77,16 @@ class Kinship:
             return Kin.COMPACTED
         return Kin.OWN if own.digest == position.digest else Kin.FOREIGN
 
-    def found(self) -> None:
-        """Begin a new history."""
-        self._join(new_history(self._cluster_id))
+    def history_to_write(self) -> str:
+        """This member's history, or a name for a new one. Empty if another member has begun one meanwhile."""
+        if self.history:
+            return self.history
+        return "" if self._search() or Kin.AHEAD in self.doubts else new_history(self._cluster_id)
 
     def leave(self) -> None:
         """The history turned out to be another cluster's."""
         self._foreign.add(self.history)
-        self._join("")
+        self.join("")
 
     def _search(self) -> Header | None:
         heads: list[Header | None] = []
@@ -90,7 +98,7 @@ class Kinship:
         for head in sorted(filter(None, heads), key=lambda each: -each.time_ms):
             match self.prove(head.position):
                 case Kin.OWN:
-                    self._join(head.history)
+                    self.join(head.history)
                     return head
                 case Kin.FOREIGN:
                     self._foreign.add(head.history)
@@ -110,7 +118,8 @@ class Kinship:
         is_beyond = status.raftAppliedIndex < position.applied_index or status.header.revision < position.revision
         return Kin.FOREIGN if is_beyond else Kin.AHEAD
 
-    def _join(self, history: str) -> None:
+    def join(self, history: str) -> None:
+        """Adopt a history, also for later starts."""
         self.history = history
         with suppress(OSError):  # without the note, the next start compares all records
             self._note.write_text(history)

@@ -7,13 +7,13 @@ a moment; that wastes a piece and spoils nothing, because each writes its own se
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import nullcontext, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import dataclass, replace
 from math import inf
 from random import Random
-from sqlite3 import Connection
 from typing import Any, Final
 
 from quorate.backup import full_backup, retention
@@ -44,7 +44,6 @@ CONTEST_S: Final = 300.0  # patience doubles with each further handover within t
 CHANGES_BYTES_MIN: Final = 256 << 20  # more changes than this and than the full backup make a new one due
 DEPTH_MAX: Final = 20  # takeovers between two full backups
 FULL_RETRY_S_MAX: Final = 600.0
-REQUEST_S: Final = 30.0  # until a requested full backup has to begin
 NOTE: Final = "backup-history"  # in the member's directory
 
 log = logs.named("backup")
@@ -88,8 +87,8 @@ class Shipper:
         self._full: Future[None] | None = None
         self._full_began_at = self._full_allowed_at = -inf
         self._full_pause_s = SHIP_S
-        self._full_problem = ""
-        self._requests: list[tuple[float, Future[Header]]] = []
+        self._write_problem = ""  # why the last full backup or takeover failed; a look at the target would not tell
+        self._requests: list[Future[Header]] = []
         self._served: tuple[Header, list[Future[Header]]] | None = None  # by the running full backup
 
     @property
@@ -98,9 +97,11 @@ class Shipper:
         return self._writer is not None and self._writer.is_behind and not self.state.problem
 
     def request_full(self) -> Future[Header]:
-        """Make a full backup, after a takeover if necessary. The future has its piece 0, or fails with Refused."""
+        """Make a full backup, after a takeover if necessary. The future has its piece 0, or fails with Refused.
+        It can be cancelled until the backup begins.
+        """
         future: Future[Header] = Future()
-        self._requests.append((self._now(), future))
+        self._requests.append(future)
         return future
 
     def turn(self) -> None:
@@ -114,8 +115,8 @@ class Shipper:
         except (OSError, Unreadable) as error:
             self._failed_at, self._lags_since = self._now(), inf
             self._report(sentence(error) if isinstance(error, OSError) else str(error))
-            self._refuse(self.state.problem, inf)
-        self._refuse("this member lags behind the backup, or reaches no majority", self._now() - REQUEST_S)
+            for future in self._accept_requests():
+                future.set_exception(Refused(self.state.problem))
         self._problems.tick(self._now())
         self.state.is_shipping = self._writer is not None
 
@@ -134,13 +135,13 @@ class Shipper:
         now, index = self._now(), self._source.marks().applied_index
         if self._lacks(index):
             self._lags_since = min(self._lags_since, now)
-        is_urgent = self._head is None or now - self._lags_since > SHIP_S or self._requests
+        is_urgent = self._head is None or now - self._lags_since > SHIP_S or self._is_requested
         if now - max(self._surveyed_at, self._failed_at) < (RETRY_S if is_urgent else SURVEY_S):
             return
         began_at = self._around.clock.time()
         self._observe(self._kinship.head(self._head), index, began_at)
         self._lags_since = min(self._lags_since, self._now()) if self._lacks(index) else inf
-        is_due = self._now() - self._lags_since >= self._patience_s or bool(self._requests)
+        is_due = self._now() - self._lags_since >= self._patience_s or self._is_requested
         if self._head is not None:
             if is_due:
                 self._take_over(self._head)
@@ -159,7 +160,7 @@ class Shipper:
                 log.info("continuing the backup", history=head.history, after=head.member, revision=self.state.revision)
                 segment = segment_after(self._archive.segments(head.history))
                 moved = replace(head, segment=segment, number=0, parent_segment=head.segment, parent_number=head.number)
-                self._start(moved).store()
+                self._start(moved)
             case Kin.COMPACTED:
                 self._begin(is_due=True)
             case Kin.FOREIGN:
@@ -168,7 +169,7 @@ class Shipper:
 
     def _begin(self, is_due: bool) -> None:
         """Begin with a full backup that continues nothing. Of a new history, the leader has the first turn."""
-        if self._full is not None or (self._now() < self._full_allowed_at and not self._requests):
+        if self._full is not None or (self._now() < self._full_allowed_at and not self._is_requested):
             return
         if (confirmed := self._around.confirm()) is None:
             return
@@ -176,26 +177,36 @@ class Shipper:
         is_first = not self._kinship.history and not self._kinship.doubts and status.leader == status.header.member_id
         if not is_due and not is_first:
             return
-        if not self._kinship.history:
-            self._kinship.found()
-        history = self._kinship.history
-        segment = segment_after(self._archive.segments(history))
-        connection, now_ms = self._long_transaction()
-        try:
+        with self._source.transaction():
+            connection, now_ms = self._source.detach(), self._now_ms()
+        with ExitStack() as unused:
+            unused.callback(connection.close)
             index, revision, _ = changes.marks_of(connection)
-            position = changes.position_at(lambda: nullcontext(connection), index, revision)
-            self.base = None
-            writer = self._start(Header(history, segment, 0, "", 0, now_ms, position, 0, False, "", ""))
-        except BaseException:
-            connection.close()
-            raise
-        self._start_full(writer, connection, members)
+            began_at = self._now()
+            try:
+                position = changes.position_at(lambda: nullcontext(connection), index, revision)
+            except sqlite3.DatabaseError as error:
+                raise Unreadable(f"cannot read the member's database: {error}") from error
+            self._full_allowed_at = self._now() + max(SHIP_S, 10 * (self._now() - began_at))  # if the target refuses
+            if history := self._kinship.history_to_write():
+                segment = segment_after(self._archive.segments(history))
+                writer = self._start(Header(history, segment, 0, "", 0, now_ms, position, 0, False, "", ""))
+                self._kinship.join(history)
+                self.base = None
+                self._start_full(writer.closed, connection, members)
+                unused.pop_all()
 
     def _start(self, first: Header) -> Writer:
+        """Store piece 0. Only a member that could do so counts as shipping."""
         first = replace(first, member=self._config.name, public_key=self._archive.keys.public)
-        self._writer = Writer(self._archive, self._sightings, first)
-        self._is_overtaken, self._closed_at = False, -inf
-        return self._writer
+        writer = Writer(self._archive, self._sightings, first)
+        try:
+            writer.store()
+        except OSError as error:
+            self._write_problem = sentence(error)
+            raise
+        self._writer, self._is_overtaken, self._closed_at, self._write_problem = writer, False, -inf, ""
+        return writer
 
     # --- shipping ---
 
@@ -246,9 +257,9 @@ class Shipper:
     # --- full backups ---
 
     def _is_full_due(self, newest: Header) -> bool:
-        if self._full is not None or (self._now() < self._full_allowed_at and not self._requests):
+        if self._full is not None or (self._now() < self._full_allowed_at and not self._is_requested):
             return False
-        if self.base is None or self._requests:
+        if self.base is None or self._is_requested:
             return True
         first, size_bytes, depth = self.base
         return (
@@ -265,21 +276,20 @@ class Shipper:
             self._full_allowed_at = self._now() + SURVEY_S
             return
         segment = segment_after([writer.closed.segment, *self._archive.segments(writer.closed.history)])
-        with suppress(Overtaken):  # the next read notices it too
+        with suppress(Overtaken), ExitStack() as unused:  # the next read is overtaken too
             with self._source.transaction() as connection:
                 writer.read(connection, self._now_ms(), self.base is not None)
                 if writer.is_behind:
                     return
-                self._source.detach()
+                unused.callback(self._source.detach().close)
             writer.branch(segment, self.base is not None)
-            self._start_full(writer, connection, confirmed[1])
+            self._full_allowed_at = self._now() + SHIP_S
+            writer.store()  # piece 0 comes first: it says which state the file has
+            self._start_full(writer.closed, connection, confirmed[1])
+            unused.pop_all()
 
-    def _long_transaction(self) -> tuple[Connection, int]:
-        with self._source.transaction():
-            return self._source.detach(), self._now_ms()
-
-    def _start_full(self, writer: Writer, connection: Connection, members: rpc_pb2.MemberListResponse) -> None:
-        first, config = writer.closed, self._config
+    def _start_full(self, first: Header, connection: sqlite3.Connection, members: rpc_pb2.MemberListResponse) -> None:
+        config = self._config
 
         def work() -> None:
             name = full_name(first.history, first.segment)
@@ -290,13 +300,7 @@ class Shipper:
                 self._prune(first.history)
 
         self._full_began_at = self._now()
-        self._full_allowed_at = self._now() + self._full_pause_s
-        try:
-            writer.store()  # piece 0 comes first: it says which state the file has
-        except OSError:
-            connection.close()
-            raise
-        self._served = first, [self._requests.pop()[1] for _ in range(len(self._requests))]
+        self._served = first, self._accept_requests()
         self._full = self._around.spawn(work)
 
     def _prune(self, history: str) -> None:
@@ -313,20 +317,25 @@ class Shipper:
         (first, futures), error, self._full = self._served, self._full.exception(), None
         if error is not None and not isinstance(error, OSError):
             raise error
-        self._full_problem = f"no full backup: {sentence(error)}" if error else ""
+        self._write_problem = f"no full backup: {sentence(error)}" if error else ""
         self._full_pause_s = min(2 * self._full_pause_s, FULL_RETRY_S_MAX) if error else SHIP_S
         # Full backups get at most a third of the time, however often compaction passes.
         self._full_allowed_at = self._now() + max(2 * (self._now() - self._full_began_at), self._full_pause_s)
         self._based_at = self._surveyed_at = -inf
         for future in futures:
             if error:
-                future.set_exception(Refused(self._full_problem))
+                future.set_exception(Refused(self._write_problem))
             else:
                 future.set_result(first)
 
-    def _refuse(self, reason: str, before: float) -> None:
-        while self._requests and self._requests[0][0] < before and (before == inf or self._full is None):
-            self._requests.pop(0)[1].set_exception(Refused(reason))
+    def _accept_requests(self) -> list[Future[Header]]:
+        """Remove the waiting requests. Returns those that were not cancelled."""
+        waiting = [self._requests.pop() for _ in range(len(self._requests))]
+        return [future for future in waiting if future.set_running_or_notify_cancel()]
+
+    @property
+    def _is_requested(self) -> bool:
+        return any(not future.cancelled() for future in self._requests)
 
     # --- the state ---
 
@@ -341,6 +350,8 @@ class Shipper:
             self.note_verdict(self._archive.verdict(head.history))
         if head != self._head:
             self._head, self._head_at, self._lags_since = head, now, inf
+            if self._writer is None:
+                self._write_problem = ""
         self._surveyed_at = now
         state.history, state.shipper = self._kinship.history, head.member if head else ""
         if head is not None and self.base is not None:
@@ -348,9 +359,7 @@ class Shipper:
             state.covered_at = began_at if is_whole else min(began_at, max(state.covered_at, head.time_ms / 1000))
             state.revision = head.position.revision
             self._sightings.forget(state.revision)
-        if self._writer is None:
-            self._full_problem = ""
-        self._report(self._full_problem)
+        self._report(self._write_problem)
 
     def note_verdict(self, verdict: Verdict) -> None:
         if verdict.time_ms / 1000 >= self.state.verified_at:

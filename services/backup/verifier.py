@@ -52,6 +52,8 @@ class Verifier:
         with self._alone:
             if not (history := self._shipper.state.history):
                 raise Refused(self._shipper.state.problem or "this cluster has no backup yet")
+            if not self._shipper.state.covered_at:
+                raise Refused(self._shipper.state.problem or "the first full backup is not finished yet")
             report = self._run(history)
             problems = report["problems"]
             more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""

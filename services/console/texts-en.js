@@ -50,7 +50,7 @@ export const en = {
   "part.consensus": "Orders writes with the other members", "part.storage": "Keeps the keys", "part.watch": "Tells watchers",
   partial: "You see the keys that you may read.", partialLeases: "You see the leases whose keys you may read.", parts: "Parts of this key",
   password: "Password", pause: "Pause", paused: "paused", peak: "peak {value}", permissions: "Permissions", previous: "Previous",
-  processes: "Processes", processesHint: "The four parts of this member. Each can be restarted and looked into alone.", putBack: "Put back",
+  processes: "Processes", processesHint: "The parts of this member. Each can be restarted and looked into alone.", putBack: "Put back",
   putBackTitle: "Put back what it was at revision {revision}", reached: "Reached", readOnly: "read-only", reads: "reads",
   recording: "Looking for {seconds} seconds…", refresh: "Refresh", remove: "Remove", removeMember: "Remove member",
   removeMemberHint: "{member} leaves the cluster for good. To return it needs an empty data directory.",
@@ -79,7 +79,7 @@ export const en = {
   backupHint: "quorateutl restore brings back any moment of these periods.", backupNone: "This cluster has no backup in {target} yet.",
   backupNow: "Full backup now", backupRevisions: "Revisions", backupSound: "Revision {revision} was restored on trial, and all {n} files are intact.",
   backupState: "{member} ships all changes to {target}, at most {age} behind.", backupStored: "Revision {revision} is stored.", backupTo: "To",
-  backupVerified: "Last verified: {time}.", backupVerify: "Verify",
+  backupVerified: "Last verified: {time}.", backupVerify: "Verify", "part.backup": "Ships changes to the backup",
   "problem.dot-name": "A browser cannot address the names . and ..: use quoratectl.",
   "problem.unreachable": "This member does not answer.",
 };

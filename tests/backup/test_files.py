@@ -103,6 +103,16 @@ def test_verification_compares_with_the_member_and_reads_old_files(world):
     assert not report["needs_full_backup"]
 
 
+def test_a_full_backup_that_is_under_way_is_no_fault(world):
+    node = world.node("m1")
+    write(world, node, 3)
+    node.member.compact(node.member.put(b"k").header.revision)
+    node.target.error, node.target.only = OSError(errno.EIO, "Slow"), "full.db"
+    world.run(1)
+    assert 2 == len(world.archive.segments(node.state.history))
+    assert [] == verified(world, node)["problems"]
+
+
 @pytest.mark.parametrize("lost", [changes.KEYS, changes.LEASES])
 def test_verification_finds_changes_that_the_shipper_dropped(world, monkeypatch, lost):
     read = changes.Follower.read

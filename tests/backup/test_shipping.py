@@ -6,14 +6,14 @@ import shutil
 
 import pytest
 
-from quorate.backup import shipper, sightings, targets, writer
+from quorate.backup import kinship, shipper, sightings, targets, writer
 from quorate.backup.shipper import Refused
 from quorate.backup.sightings import Sightings
 from quorate.ctl.files.continuous import Unreachable
 from quorate.storage.backup import changes, restoration
 from quorate.storage.backup.changes import Source, Unreadable
 from quorate.storage.db import snapshot
-from tests.backup.world import write
+from tests.backup.world import content_of, write
 
 LOSS_S_MAX = 10
 
@@ -89,6 +89,7 @@ def test_a_cluster_with_the_same_id_gets_a_history_of_its_own(world, is_restored
     database = world.restore(revision=4) if is_restored else None
     if database:
         restoration.renew(database, 1, 1)
+        database.with_name(kinship.RESTORED_FROM).unlink()  # as after `snapshot restore`
     new = world.node("new", database=database)
     for number in range(writes):
         new.member.put(b"k%d" % (number % 5), b"other")
@@ -114,6 +115,43 @@ def test_a_cluster_that_differs_only_in_an_old_value_is_not_continued(world):
     world.run(10)
     assert old.state.history != new.state.history
     assert [node.content() for node in (old, new)] == [world.restored(node.state.history) for node in (old, new)]
+
+
+def test_a_cluster_that_was_restored_from_the_very_end_leaves_the_history_to_the_old_one(world):
+    old = world.node("old")
+    write(world, old, 3)
+    world.run(3)
+    new = world.node("new", database=world.restore())
+    world.run(8)
+    write(world, new, 8)
+    assert (["old", "new"], old.content()) == (shipping(world), world.restored(old.state.history))
+    assert old.state.history != new.state.history
+
+
+def test_a_target_that_refused_all_members_at_first_gets_one_history(world, cluster):
+    for node in cluster:
+        node.target.error, node.target.only = OSError(errno.EACCES, "Permission denied"), ".changes"
+    write(world, cluster[0], 12)
+    assert ["permission denied"] * 3 == [node.state.problem for node in cluster]
+    for node in cluster:
+        node.target.error = None
+    write(world, cluster[0], 12)
+    assert (1, 1, [""] * 3) == (len(world.histories()), len(shipping(world)), [node.state.problem for node in cluster])
+
+
+def test_a_member_that_is_slow_to_begin_a_history_joins_that_of_a_faster_one(world, monkeypatch):
+    slow = world.node("m1")
+    fast = world.node("m2", following=slow)
+    fast.leads, position_at = True, changes.position_at
+
+    def slowly(*arguments):
+        monkeypatch.setattr(changes, "position_at", position_at)
+        fast.turn()
+        return position_at(*arguments)
+
+    monkeypatch.setattr(changes, "position_at", slowly)
+    write(world, slow, 8)
+    assert (1, ["m2"]) == (len(world.histories()), shipping(world))
 
 
 def test_data_that_was_set_back_leaves_its_history(world):
@@ -225,11 +263,15 @@ def test_a_replaced_database_is_opened_again(world):
     assert 1 == source.marks().revision
     node.member.close()
     snapshot.install(snapshot.create(other.member.state.database).path, source.path)
-    assert 2 == source.marks().revision
+    node.member.log = list(other.member.log)
+    node.member.open()
+    node.member.put(b"in the WAL of the new file")
+    node.member.state.commit()
+    assert 3 == source.marks().revision
+    assert 3 == content_of(source.path)[0]  # closing the old file has left the new WAL alone
     source.path.unlink()
     with pytest.raises(Unreadable):
         source.marks()
-    node.member.open()
 
 
 def test_a_target_on_the_disk_of_the_member_leaves_it_room(tmp_path, monkeypatch):

@@ -75,8 +75,7 @@ class Node:
         directory = world.directory / name
         self.config = Config(name=name, data_dir=str(directory), run_dir=str(directory), backup_to="x", **settings)
         if database is not None:
-            self.config.database_path.parent.mkdir(parents=True)
-            shutil.copyfile(database, self.config.database_path)
+            shutil.copytree(database.parent, self.config.database_path.parent)
         self.member = member_of(self.config.database_path)
         self.member.log += [b""] * self.member.state.database.marks.applied_index
         self.target = Flaky(world.place)

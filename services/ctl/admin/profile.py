@@ -13,7 +13,7 @@ from quorate.ctl.keys.explore import show
 from quorate.ctl.rest_calls import Answer, Rest
 from quorate.ctl.settings import Settings
 
-PARTS: Final = ("api", "consensus", "storage", "watch")
+PARTS: Final = ("api", "consensus", "storage", "watch", "backup")
 FUNCTIONS: Final = 20
 WIDTH: Final = 1200
 ROW: Final = 18
@@ -21,7 +21,7 @@ LEAST: Final = 0.001  # boxes below this fraction of the width are omitted
 
 
 @command(
-    "<api|consensus|storage|watch>",
+    "<api|consensus|storage|watch|backup>",
     number("--seconds", default=5, help="how long to look"),
     text("--svg", help="write a flame graph to this file"),
 )

@@ -15,6 +15,7 @@ from quorate.backup import catalog
 from quorate.backup.archive import ROOT, Archive, BadFile
 from quorate.backup.catalog import History, Point, Segment, time_text
 from quorate.backup.encryption import Keys
+from quorate.backup.kinship import RESTORED_FROM
 from quorate.backup.targets import open_target, sentence
 from quorate.consensus.start import new_cluster
 from quorate.ctl.commands import FileCommand
@@ -71,6 +72,7 @@ class Restoration:
                     left.unlink()
                 _, segment = self.choose()
             else:
+                target.with_name(RESTORED_FROM).write_text(history.name)
                 return
 
 

@@ -44,7 +44,7 @@ class Original(NamedTuple):
 def verify(archive: Archive, history: str, database: Path, scratch: Path) -> dict[str, Any]:
     """The report. `problems` has a sentence for each fault. OSError if the target fails or the disk lacks room."""
     report: dict[str, Any] = {"history": history}
-    job = Restoration(archive, Point(), history)
+    job = Restoration(archive, _newest(History(archive, history, {})), history)
     problems = []
     try:
         report |= _restore_newest(job, database, scratch)
@@ -55,6 +55,13 @@ def verify(archive: Archive, history: str, database: Path, scratch: Path) -> dic
     report["needs_full_backup"] = bool(problems or job.bad)
     report["files"] = _read_all(archive, history, job.bad)
     return report | {"problems": [*History(archive, history, job.bad).faults, *problems]}
+
+
+def _newest(history: History) -> Point:
+    """The newest state, or the one before a full backup that is still being written."""
+    if history.faults or history.segment_for(Point()) or not history.segments:
+        return Point()
+    return Point(revision=max(last.position.revision for _, last in history.spans()))
 
 
 def _restore_newest(job: Restoration, database: Path, scratch: Path) -> dict[str, Any]:

@@ -11,10 +11,15 @@ check whether another member's position lies in its own history.
 from __future__ import annotations
 
 import sqlite3
+from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from itertools import chain
+from operator import itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
+
+import google_crc32c
 
 from quorate.storage.backup import etcd_file, moments_backup
 from quorate.storage.backup.etcd_file import REVISION, TOMBSTONE
@@ -209,7 +214,7 @@ class Follower:
         records, position = _records_after(connection, before, marks.revision)
         moments = moments_backup.between(connection, before.revision, position.revision)
         edits = [(revision, (MOMENTS, key, value)) for revision, key, value in moments]
-        steps = _steps(sorted([*edits, *records], key=lambda each: each[0]) if edits else records, sightings, now_ms)
+        steps = _steps(sorted([*edits, *records], key=itemgetter(0)) if edits else records, sightings, now_ms)
         if position.revision == marks.revision:
             position = position._replace(applied_index=marks.applied_index)
             table_edits = self._table_edits(connection, marks)
@@ -270,13 +275,14 @@ def _records_after(
     room = SLICE_BYTES
     rows = connection.execute(_RECORDS, (revision + 1 << MAIN_SHIFT,))
     for record, previous, crc, blob, earlier, previous_crc in rows:
-        if record >> MAIN_SHIFT != revision:
+        main = record >> MAIN_SHIFT
+        if main != revision:
             if room <= 0:
                 break
             revision += 1
-        if record >> MAIN_SHIFT != revision or seal_of(record, previous, blob) != crc:
+        last, checksum = record, google_crc32c.value(blob)
+        if main != revision or checksum != _checksum(record, previous, crc):
             raise damaged(record)
-        last, checksum = record, _checksum(record, previous, crc)
         key = REVISION.pack(revision, b"_", record >> 1 & SUBS_MAX - 1)
         if record & 1:
             records.append((revision, (KEYS, key + TOMBSTONE, bytes_field(KEY_TAG, key_of(blob)))))
@@ -298,16 +304,13 @@ def _records_after(
 def _steps(edits: list[tuple[int, Edit]], sightings: Sequence[Sighting], now_ms: int) -> list[Step]:
     """Group edits by the first sighting that included their revision."""
     steps: list[Step] = []
-    later = iter(sightings)
-    seen = Sighting(0, 0)
-    group: list[Edit] = []
-    for place, (revision, edit) in enumerate(edits):
-        while seen.revision < revision:
-            seen = next(later, Sighting(now_ms, schema.REVISION_MAX))
-        group.append(edit)
-        if place + 1 == len(edits) or edits[place + 1][0] > seen.revision:
-            steps.append(Step(min(seen.time_ms, now_ms), revision, False, group))
-            group = []
+    start = 0
+    for time_ms, revision in chain(sightings, [Sighting(now_ms, schema.REVISION_MAX)]):
+        end = bisect_right(edits, revision, start, key=itemgetter(0))
+        if end > start:
+            steps.append(Step(min(time_ms, now_ms), edits[end - 1][0], False, [edit for _, edit in edits[start:end]]))
+        if (start := end) == len(edits):
+            break
     return steps
 
 

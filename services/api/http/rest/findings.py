@@ -128,7 +128,7 @@ def diagnose(
 
 def of_backup(state: State, age_s: float) -> Iterable[Finding]:
     """The faults of the continuous backup."""
-    reason = state.problem or "see the log of the backup process"
+    reason = state.problem or "the target or the backup process is slow or does not answer"
     if age_s > BACKUP_AGE_S:
         lack = f"the backup lacks the last {age_s:,.0f} s" if state.covered_at else "there is no backup yet"
         facts: dict[str, str | int | float] = {"seconds": round(age_s), "error": reason}

@@ -38,7 +38,9 @@ router = api_router("Cluster")
 class Process(Model):
     """One process of this node."""
 
-    name: str = Field(description="`api`, `consensus`, `storage` or `watch`; further api workers have a number.")
+    name: str = Field(
+        description="`api`, `consensus`, `storage`, `watch` or `backup`; further api workers have a number."
+    )
     running: bool = Field(description="Whether the process answers.")
     pid: int | None = Field(default=None, description="Process id.")
     cpu_percent: float | None = Field(default=None, description="Current load, in percent of one processor.")
@@ -50,7 +52,8 @@ class Process(Model):
 @router.get("/processes", summary="List the processes of this node with their load", response_model_exclude_none=True)
 async def list_processes(store: Reader) -> list[Process]:
     await store.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)  # needs this permission
-    return await processes(store.services.run_path)
+    config = store.services.config
+    return await processes(store.services.run_path, ("backup",) if config and config.backup_to else ())
 
 
 @router.get(
@@ -71,7 +74,9 @@ async def list_processes(store: Reader) -> list[Process]:
 async def profile(
     request: Request,
     store: Reader,
-    part: Annotated[str, PathParameter(pattern=r"^(api|consensus|storage|watch)(-\d{1,2})?$", examples=["storage"])],
+    part: Annotated[
+        str, PathParameter(pattern=r"^(api|consensus|storage|watch|backup)(-\d{1,2})?$", examples=["storage"])
+    ],
     seconds: Annotated[float, Query(gt=0, le=60, description="Duration in seconds.")] = 5.0,
 ) -> Response:
     """The process continues to serve. If auth is enabled, only root may profile."""
@@ -86,11 +91,11 @@ async def profile(
     return PlainTextResponse(folded)
 
 
-async def processes(run_path: Path | None) -> list[Process]:
+async def processes(run_path: Path | None, optional: tuple[str, ...] = ()) -> list[Process]:
     """All processes with their load, which takes a moment to measure."""
     if run_path is None:
         raise CallFailed.of(Code.UNAVAILABLE, "this api process runs without a node")
-    names = [(part, 0) for part in PARTS]
+    names = [(part, 0) for part in (*PARTS, *optional)]
     names += await asyncio.to_thread(_more_workers, run_path)
     first = await asyncio.gather(*(_load(run_path, *name) for name in names))
     await asyncio.sleep(MEASURED_S)
