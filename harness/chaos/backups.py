@@ -26,27 +26,45 @@ from quorate.testing.members import marked, send_signal
 from quorate.wire.messages import MAIN_SHIFT
 
 PLACE: Final = "backup"  # in the directory of the run
-KILL_PAUSE_S: Final = (5.0, 25.0)
+LINK: Final = "target"  # by which the members reach it
+PAUSE_S: Final = (3.0, 20.0)
+AWAY_S: Final = (1.0, 10.0)
 SHIPPED_WITHIN_S: Final = 90.0
 MOMENTS: Final = 4  # random ones, half by time and half by revision
 _LIVE: Final = "SELECT key, max(id), kv FROM history GROUP BY key"
 
 
-def flags(seed: int, directory: Path) -> tuple[str, ...]:
+def prepare(seed: int, directory: Path) -> tuple[str, ...]:
+    """Create the target. Returns the flags of the members."""
+    (directory / PLACE).mkdir()
+    _link(directory, PLACE)
     interval = random.Random(f"backups {seed}").choice(("15s", "24h"))
-    return f"--backup-to={directory / PLACE}", f"--backup-full-interval={interval}", "--backup-verify-interval=0"
+    return f"--backup-to={directory / LINK}", f"--backup-full-interval={interval}", "--backup-verify-interval=0"
 
 
-async def kill_shippers(cluster: ChaosCluster) -> None:
-    """Kill the backup process of the shipping member now and then. Never returns."""
+async def disturb(cluster: ChaosCluster) -> None:
+    """Kill the shipping process, or take the target away, now and then. Never returns."""
     dice = random.Random(f"shippers {cluster.seed}")
     while True:
-        await asyncio.sleep(dice.uniform(*KILL_PAUSE_S))
+        await asyncio.sleep(dice.uniform(*PAUSE_S))
+        if dice.random() < 0.5:
+            cluster.note("the target of the backup is away")
+            _link(cluster.directory, cluster.nodes[0].log_path.name)  # no directory
+            try:
+                await asyncio.sleep(dice.uniform(*AWAY_S))
+            finally:
+                _link(cluster.directory, PLACE)
+            continue
         for node in cluster.nodes:
             if State.load(node.data_dir / "run").is_shipping:
                 pids = [pid for pid in marked(node.mark) if "quorate.backup" in processes.command_line(pid)]
                 cluster.note(f"kill backup of {node.name} {pids}")
                 send_signal(pids, signal.SIGKILL)
+
+
+def _link(directory: Path, name: str) -> None:
+    (draft := directory / f"{LINK}.draft").symlink_to(name)
+    draft.replace(directory / LINK)
 
 
 async def check(cluster: ChaosCluster, log: Sequence[Change]) -> None:

@@ -291,7 +291,7 @@ async def chaos_cluster(
     backups: Callable[[int, Path], tuple[str, ...]] | None = None,
 ) -> AsyncIterator[ChaosCluster]:
     """A started cluster of this tree, or of another product. Afterwards everything is removed, except for its directory
-    if there was a finding. `backups` gives the flags of the continuous backup for the seed and the directory.
+    if there was a finding. `backups` gets the seed and the directory, and returns the flags of the continuous backup.
     """
     directory = Path(tempfile.mkdtemp(prefix="quorate-chaos-"))
     network = Network(seed)

@@ -47,7 +47,7 @@ async def run(
     `only` limits the faults to those whose names contain one of these words. Members of an `earlier` version are
     upgraded during the run.
     """
-    async with chaos_cluster(seed, size, product=earlier, backups=None if earlier else backups.flags) as cluster:
+    async with chaos_cluster(seed, size, product=earlier, backups=None if earlier else backups.prepare) as cluster:
         clients = Clients.made(cluster, seconds)
         cluster.compactable = lambda: clients.crowd.last_seen
         faults: Counter[str] = Counter()
@@ -58,9 +58,9 @@ async def run(
             working = [group.create_task(_without_excuse(cluster, work)) for work in clients.work()]
             if earlier is None:
                 serving = group.create_task(watch_service(cluster))
-                killing = group.create_task(backups.kill_shippers(cluster))
+                disturbing = group.create_task(backups.disturb(cluster))
                 await _break(cluster, seconds, faults, only)
-                killing.cancel()
+                disturbing.cancel()
                 await _until_service_is_judged(cluster)
                 serving.cancel()
             else:  # version 0.1.0 breaks the rule of service
