@@ -7,7 +7,8 @@ operation limit is a setting of one member. It must not influence how the log is
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
+from typing import NamedTuple
 
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
@@ -16,6 +17,14 @@ from quorate.wire.errors import CallFailed
 PUT_COST_BYTES = 256  # the rest of a put, beside key and value
 LEASE_COST_BYTES = 64
 Deletes = list[tuple[bytes, bytes]]
+
+
+class Branch(NamedTuple):
+    """The changes in one branch of a transaction."""
+
+    puts: list[bytes]  # keys
+    deletes: Deletes
+    nested: list[tuple[Branch, Branch]]
 
 
 def is_plain_range(body: bytes) -> bool:
@@ -90,9 +99,8 @@ def check_delete(request: rpc_pb2.DeleteRangeRequest) -> None:
 
 def check_txn(request: rpc_pb2.TxnRequest, operations_max: int | None = None) -> None:
     """CallFailed for a transaction that is invalid in any state of the store; the first failure wins."""
-    _check_operations(request, operations_max)
-    _check_duplicates(request.success)
-    _check_duplicates(request.failure)
+    for branch in _check_operations(request, operations_max):
+        _check_duplicates(branch)
 
 
 def is_read_only(request: rpc_pb2.TxnRequest) -> bool:
@@ -122,58 +130,60 @@ def _branch_cost(operations: Iterable[rpc_pb2.RequestOp]) -> int:
     return cost
 
 
-def _check_operations(request: rpc_pb2.TxnRequest, operations_max: int | None) -> None:
+def _check_operations(request: rpc_pb2.TxnRequest, operations_max: int | None) -> tuple[Branch, Branch]:
+    compares, success, failure = request.compare, request.success, request.failure
     if operations_max is not None:
-        widest = max(len(request.compare), len(request.success), len(request.failure))
+        widest = max(len(compares), len(success), len(failure))
         if widest > operations_max:
             raise CallFailed(errors.TOO_MANY_OPS)
         operations_max -= widest
-    for compare in request.compare:
+    for compare in compares[:]:  # a slice is cheaper than an iterator, which ends with an exception
         if not compare.key:
             raise CallFailed(errors.EMPTY_KEY)
-    for branch in (request.success, request.failure):
-        for operation in branch:
-            match operation.WhichOneof("request"):
-                case "request_put":
-                    check_put(operation.request_put)
-                case "request_range":
-                    check_range(operation.request_range)
-                case "request_delete_range":
-                    check_delete(operation.request_delete_range)
-                case "request_txn":
-                    _check_operations(operation.request_txn, operations_max)
-                case _:
-                    raise CallFailed(errors.KEY_NOT_FOUND)
+    return _check_branch(success[:], operations_max), _check_branch(failure[:], operations_max)
 
 
-def _check_duplicates(operations: Sequence[rpc_pb2.RequestOp]) -> tuple[set[bytes], Deletes]:
-    """Keys put and intervals deleted by `operations`; CallFailed if a put and another change concern the same key.
+def _check_branch(operations: list[rpc_pb2.RequestOp], operations_max: int | None) -> Branch:
+    branch = Branch([], [], [])
+    for operation in operations:
+        match operation.WhichOneof("request"):
+            case "request_put":
+                put = operation.request_put
+                check_put(put)
+                branch.puts.append(put.key)
+            case "request_range":
+                check_range(operation.request_range)
+            case "request_delete_range":
+                delete = operation.request_delete_range
+                check_delete(delete)
+                branch.deletes.append((delete.key, delete.range_end))
+            case "request_txn":
+                branch.nested.append(_check_operations(operation.request_txn, operations_max))
+            case _:
+                raise CallFailed(errors.KEY_NOT_FOUND)
+    return branch
+
+
+def _check_duplicates(branch: Branch) -> tuple[set[bytes], Deletes]:
+    """Keys put and intervals deleted by a branch; CallFailed if a put and another change concern the same key.
 
     As in etcd, a put in an earlier nested transaction and a deletion in a later one are allowed. So is a put beside a
     deletion of everything from a key on, because etcd compares the end of that range as if it were a key.
     """
-    deletes: Deletes = []
-    for operation in operations:
-        if operation.HasField("request_delete_range"):
-            deletes.append((operation.request_delete_range.key, operation.request_delete_range.range_end))
+    deletes = branch.deletes
     puts: set[bytes] = set()
-    for operation in operations:
-        if operation.HasField("request_txn"):
-            success_puts, success_deletes = _check_duplicates(operation.request_txn.success)
-            failure_puts, failure_deletes = _check_duplicates(operation.request_txn.failure)
-            inner_puts = success_puts | failure_puts
-            if not puts.isdisjoint(inner_puts):
-                raise CallFailed(errors.DUPLICATE_KEY)
-            _refuse_overlap(inner_puts, deletes)
-            puts |= inner_puts
-            deletes += success_deletes + failure_deletes
-    own_puts: set[bytes] = set()
-    for operation in operations:
-        if operation.HasField("request_put"):
-            key = operation.request_put.key
-            if key in puts or key in own_puts:
-                raise CallFailed(errors.DUPLICATE_KEY)
-            own_puts.add(key)
+    for success, failure in branch.nested:
+        success_puts, success_deletes = _check_duplicates(success)
+        failure_puts, failure_deletes = _check_duplicates(failure)
+        inner_puts = success_puts | failure_puts
+        if not puts.isdisjoint(inner_puts):
+            raise CallFailed(errors.DUPLICATE_KEY)
+        _refuse_overlap(inner_puts, deletes)
+        puts |= inner_puts
+        deletes += success_deletes + failure_deletes
+    own_puts = set(branch.puts)
+    if len(own_puts) < len(branch.puts) or not puts.isdisjoint(own_puts):
+        raise CallFailed(errors.DUPLICATE_KEY)
     _refuse_overlap(own_puts, deletes)
     return puts | own_puts, deletes
 

@@ -31,6 +31,8 @@ def varint(number: int) -> bytes:
     """`number` as a protobuf varint. A negative int64 takes ten bytes."""
     if 0 <= number < 0x400:
         return _SHORT[number]
+    if 0x400 <= number < 0x4000:
+        return (number & 0x7F | number << 1 & 0x7F00 | 0x80).to_bytes(2, "little")
     if 0x4000 <= number < 0x200000:
         return (number & 0x7F | number << 1 & 0x7F00 | number << 2 & 0x7F0000 | 0x8080).to_bytes(3, "little")
     if number < 0:

@@ -66,12 +66,12 @@ class Plan:
 
     def __init__(self, store: Store, request: rpc_pb2.TxnRequest) -> None:
         self.succeeded = True
-        for compare in request.compare:
+        for compare in request.compare[:]:  # a slice is cheaper than an iterator, which ends with an exception
             if not holds(store, compare):
                 self.succeeded = False
                 break
         self.steps: list[tuple[str | None, Any]] = []
-        for operation in request.success if self.succeeded else request.failure:
+        for operation in (request.success if self.succeeded else request.failure)[:]:
             name = operation.WhichOneof("request")
             if name == "request_txn":
                 self.steps.append((name, Plan(store, operation.request_txn)))
@@ -197,10 +197,15 @@ def check_kept(key: bytes, deleted: Iterable[tuple[bytes, bytes]]) -> None:
 def execute(store: Store, lessor: Lessor, plan: Plan) -> bytes:
     """Run the operations of a checked path. Returns the fields of the TxnResponse after its header."""
     fields = [SUCCEEDED_FIELD] if plan.succeeded else []
+    plain_put = b""  # the response of a put without prev_kv, which is the same for all
     for name, request in plan.steps:
         match name:
             case "request_put":
                 previous = put(store, lessor, request)
+                if not previous:
+                    plain_put = plain_put or message_field(RESPONSES_TAG, message_field(PUT_TAG, nested(store.main)))
+                    fields.append(plain_put)
+                    continue
                 tag, response = PUT_TAG, nested(store.main) + previous
             case "request_range":
                 tag, response = RANGE_TAG, _range(store, request)
@@ -221,10 +226,10 @@ def _range(store: Store, request: rpc_pb2.RangeRequest) -> bytes:
 def put(store: Store, lessor: Lessor, request: rpc_pb2.PutRequest) -> bytes:
     """Put a pair that was checked. Returns the prev_kv field if it was requested."""
     key = request.key
-    before = store.alive(key)
     if not (request.ignore_value or request.ignore_lease or request.lease or request.prev_kv or lessor.lease_of):
         store.put(key, bytes_field(KEY_TAG, key), bytes_field(VALUE_TAG, request.value), b"")
         return b""
+    before = store.alive(key)
     if request.ignore_value:
         value_field = value_field_of(store.blob(before), len(key))
     else:
