@@ -143,6 +143,8 @@ LIMITS = [
     (groups, "RESPONSE_REVISIONS_MAX", [1, 5]),
     (watch_stream, "QUEUE_BYTES_MAX", [200, 1000]),
     (watch_stream, "WRITE_BYTES_MAX", [100, 1000]),
+    (watch_stream, "MERGED_BYTES_MAX", [30, 300]),
+    (watch_stream, "CROWD_MIN", [1, 2]),
 ]
 
 

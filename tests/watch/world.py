@@ -155,6 +155,9 @@ class Client:
         self.room -= len(messages)
         return self.room > 0
 
+    def after(self, _delay_s: float, step: Callable[[], None]) -> None:
+        self.world.timers.send(step)
+
     def take(self, room: int) -> None:
         self.room = room
         if room > 0 and self.stream.is_blocked:
@@ -217,7 +220,9 @@ class World:
         self.to_storage = Link()
         self.to_api = Link()
         self.answers = Link()
+        self.timers = Link()
         self.links = [self.to_hub_from_storage, self.to_hub_from_api, self.to_storage, self.to_api, self.answers]
+        self.links.append(self.timers)
         self.hub: Hub
         self.worker: Worker
         self.start_hub()

@@ -148,6 +148,9 @@ class _Call:
         self._responses.send_framed(messages)
         return not self._is_paused
 
+    def after(self, delay_s: float, step: Callable[[], None]) -> None:
+        self._ring.at(self._ring.now() + delay_s, step)
+
     def _proceed(self) -> None:
         if not self._is_over and not self._is_paused:
             self._stream.writable()

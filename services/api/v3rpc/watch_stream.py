@@ -10,6 +10,9 @@ So each request asks storage one question. Requests are carried out in order, on
 
 While the client does not read, events wait in a queue, in order and not yet composed. When the queue exceeds
 QUEUE_BYTES_MAX, the watch process is asked to hold the stream, which later catches up from history.
+
+The queued events of a group are merged into few responses, because a client's cost depends on the number of messages.
+For the same reason, the events of a crowded group wait in the queue if the stream has served such a group just before.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import pairwise
 from typing import Final, Protocol
 
@@ -30,6 +33,9 @@ from quorate.wire.watching import Form
 
 QUEUE_BYTES_MAX: Final = 1024 * 1024
 WRITE_BYTES_MAX: Final = 256 * 1024  # composed at once; messages for many watchers multiply the size of a value
+MERGED_BYTES_MAX: Final = 128 * 1024  # of the events in one response that is made of several
+CROWD_MIN: Final = 32  # watchers of a crowded group
+CROWD_PAUSE_S: Final = 0.02
 CHECKS_MAX: Final = 512  # unanswered questions of one stream, so that other streams get their turn
 RESTS_KEPT: Final = 4096  # cached; ids are counted from 0 on each stream, so most streams share them
 INVALID_WATCH_ID: Final = -1
@@ -45,6 +51,9 @@ class Client(Protocol):
 
     def write(self, messages: bytes) -> bool:
         """Send gRPC messages, each with its prefix. False: send no more until `Stream.writable` is called."""
+
+    def after(self, delay_s: float, step: Callable[[], None]) -> None:
+        """Call `step` after this time."""
 
 
 Answered = Callable[[str, bytes], None]
@@ -106,6 +115,27 @@ class Group(Interest):
         return [rest for parts in self.rests.values() for rest in parts[1:]]
 
 
+class Backlog:
+    """Consecutive responses of one group that leave as one."""
+
+    __slots__ = ("_responses", "size")
+
+    def __init__(self) -> None:
+        self.size = 0  # of the events
+        self._responses: list[Response] = []
+
+    def add(self, response: Response) -> None:
+        self._responses.append(response)
+        self.size += len(response.events)
+
+    def merged(self) -> Response:
+        responses = self._responses
+        if len(responses) == 1:
+            return responses[0]
+        events = b"".join([response.events for response in responses])
+        return Response(responses[-1].header, events, sum(response.count for response in responses))
+
+
 @dataclass(slots=True)
 class Request:
     """A client's request that waits for storage's answer. The message is kept in encoded form: a parsed one takes ten
@@ -141,6 +171,8 @@ class Stream:
         self._unasked: deque[Request] = deque()  # requests whose question is not sent yet
         self._queue: deque[Callable[[], None]] = deque()
         self._queue_bytes = 0
+        self._backlogs: dict[Group, Backlog] = {}  # queued events that only events of other groups follow
+        self._is_pausing = False  # events of crowded groups are queued
         self._unread = 0  # queued answers to requests; each occupies a place, as its request did
         watches.enter(self)
 
@@ -186,6 +218,8 @@ class Stream:
         self._unread = 0
         for kept in (self._watchers, self._emptied, self._behind, self._queue, self._requests, self._unasked):
             kept.clear()
+        self._backlogs.clear()
+        self.is_blocked = True
 
     def census(self) -> Census:
         return Census(len(self._watchers), self._lost + sum(map(len, self._behind)), len(self._queue))
@@ -308,8 +342,8 @@ class Stream:
 
     def on_events(self, interest: Interest, response: Response) -> None:
         assert isinstance(interest, Group)
-        if self.is_blocked or self._queue:
-            self._defer(lambda: self._write_events(interest, response), len(response.events))
+        if self.is_blocked or self._queue or (self._is_pausing and len(interest) >= CROWD_MIN):
+            self._defer_events(interest, response)
         else:
             self._write_events(interest, response)
 
@@ -340,12 +374,35 @@ class Stream:
 
     def _in_order(self, step: Callable[[], None]) -> None:
         if self.is_blocked or self._queue:
-            self._defer(step, 0)
+            self._defer(step)
         else:
             step()
 
-    def _defer(self, step: Callable[[], None], size: int) -> None:
+    def _defer(self, step: Callable[[], None]) -> None:
+        """Queue a step that later events must not overtake."""
+        self._backlogs.clear()
         self._queue.append(step)
+        self._count_queued(0)
+
+    def _defer_events(self, group: Group, response: Response) -> None:
+        backlog = self._backlogs.get(group)
+        if backlog is None or backlog.size + len(response.events) > MERGED_BYTES_MAX:
+            backlog = self._backlogs[group] = Backlog()
+            self._queue.append(partial(self._write_backlog, group, backlog))
+        backlog.add(response)
+        self._count_queued(len(response.events))
+
+    def _write_backlog(self, group: Group, backlog: Backlog) -> None:
+        if self._backlogs.get(group) is backlog:
+            del self._backlogs[group]
+        self._write_events(group, backlog.merged())
+
+    def _end_pause(self) -> None:
+        self._is_pausing = False
+        if not self.is_blocked:
+            self.writable()
+
+    def _count_queued(self, size: int) -> None:
         self._queue_bytes += size + 200
         if self._queue_bytes > QUEUE_BYTES_MAX and not self.is_held:
             self._watches.hold(self)
@@ -367,7 +424,7 @@ class Stream:
         if self.is_blocked or self._queue:
             self._unread += 1
             self._watches.places += 1
-            self._defer(sent, 0)
+            self._defer(sent)
         else:
             step()
 
@@ -445,6 +502,9 @@ class Stream:
             self._watches.events_sent += response.count
             self._write(response.message(len(group.lone)) + group.lone)
         elif group.rests is not None:
+            if not self._is_pausing and len(group) >= CROWD_MIN:
+                self._is_pausing = True
+                self._client.after(CROWD_PAUSE_S, self._end_pause)
             for length, parts in group.rests.items():
                 self._watches.events_sent += response.count * (len(parts) - 1)
                 message = response.message(length)
