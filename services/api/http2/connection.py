@@ -16,7 +16,7 @@ from typing import Final
 
 from quorate.api.http2.events import CALL, CANCELLED, Event
 from quorate.api.http2.heads import HeadDecoder, RequestHead
-from quorate.api.http2.keepalive import DRAIN_PING, OUR_PING, Keepalive
+from quorate.api.http2.keepalive import BANDWIDTH_PING, DRAIN_PING, OUR_PING, Keepalive
 from quorate.api.http2.limits import Limits, Strain
 from quorate.api.http2.messages import PREFIX_BYTES
 from quorate.api.http2.receiver import Receiver
@@ -167,6 +167,7 @@ class Connection:
         self._ticked_at = self._now = now
         self._last_stream_id_at_tick = self.receiver.last_stream_id
         self.sender.frames_sent = 0
+        self.sender.send_postponed()
         try:
             if self._keepalive.probe(now):
                 self.sender.parts.append(frames.frame(frames.PING, 0, 0, OUR_PING))
@@ -305,7 +306,11 @@ class Connection:
                 self.receiver.stream_id_ceiling = min(self.receiver.stream_id_ceiling, self.receiver.last_stream_id)
                 self.sender.parts.append(frames.goaway(self.receiver.stream_id_ceiling, frames.NO_ERROR, b""))
             return
-        self.sender.parts.append(frames.frame(frames.PING, frames.ACK, 0, payload))
+        acknowledgement = frames.frame(frames.PING, frames.ACK, 0, payload)
+        if payload == BANDWIDTH_PING:
+            self.sender.postpone(acknowledgement)
+        else:
+            self.sender.parts.append(acknowledgement)
         answered = self.sender.answered_since_ping()
         self._keepalive.admit_ping(self._now, has_streams=bool(self.streams.open), answered=answered)
 

@@ -10,6 +10,7 @@ PING_STRIKES_MAX: Final = 2
 
 OUR_PING: Final = b"keepaliv"
 DRAIN_PING: Final = b"draining"
+BANDWIDTH_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))  # grpc-go's, internal/transport/bdp_estimator.go
 
 
 class Keepalive:

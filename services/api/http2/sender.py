@@ -25,6 +25,7 @@ _TAIL_WORD: Final = len(answers.TAIL_TAUGHT) << 8 | frames.HEADERS
 _BOTH_ENDS: Final = frames.END_STREAM | frames.END_HEADERS
 
 _AHEAD_BYTES_MAX: Final = 65_536  # of small stream messages between two `output` calls; others queue
+POSTPONED_BYTES: Final = 32_768  # half of the smallest window: a client that receives less does not widen it
 
 
 class Sender:
@@ -52,6 +53,8 @@ class Sender:
         self._ahead_bytes = 0  # of stream messages composed since the last `output`
         self._answered = False  # headers were sent outside the DATA path since the client's last ping
         self._sent_at_ping = 0  # octets sent up to the client's last ping
+        self._postponed = b""  # see `postpone`
+        self._postponed_until = POSTPONED_BYTES  # octets sent
 
     # --- called by the host ------------------------------------------------------------------------------
 
@@ -152,6 +155,8 @@ class Sender:
         """Return the octets to write now: all composed answers, and about `budget_bytes` of the queued ones."""
         if self.ready:
             self._pump(budget_bytes)
+        if self._postponed and self._sent_bytes >= self._postponed_until:
+            self.send_postponed()
         parts = self.parts
         out = b"".join(parts)
         parts.clear()
@@ -222,10 +227,32 @@ class Sender:
 
     def answered_since_ping(self) -> bool:
         """Whether anything was sent since the client's previous ping. Called at each ping."""
-        sent = self._window_granted - self._window
+        sent = self._sent_bytes
         answered = self._answered or sent != self._sent_at_ping
         self._answered, self._sent_at_ping = False, sent
         return answered
+
+    def postpone(self, acknowledgement: bytes) -> None:
+        """Acknowledge a ping that measures the bandwidth, but only once for each POSTPONED_BYTES or tick.
+
+        Go's client sends such a ping after every answer, unless one is outstanding. With small answers that doubles
+        the packets and the wake-ups of both sides, and the result is never used.
+        """
+        self.send_postponed()
+        self._postponed = acknowledgement
+        if self._sent_bytes >= self._postponed_until:
+            self.send_postponed()
+
+    def send_postponed(self) -> None:
+        """Send the postponed acknowledgement, if there is one."""
+        if self._postponed:
+            self.parts.append(self._postponed)
+            self._postponed = b""
+            self._postponed_until = self._sent_bytes + POSTPONED_BYTES
+
+    @property
+    def _sent_bytes(self) -> int:
+        return self._window_granted - self._window
 
     # --- composing ---------------------------------------------------------------------------------------
 

@@ -7,7 +7,9 @@ import pytest
 
 from harness.fakes.http2_peer import PUT, WATCH, HeaderList, RawClient, message, request_headers, without
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED
+from quorate.api.http2.keepalive import BANDWIDTH_PING
 from quorate.api.http2.limits import Limits
+from quorate.api.http2.sender import POSTPONED_BYTES
 from quorate.api.http2.streams import STREAM_BYTES
 from quorate.proto import frames
 from quorate.proto.frames import frame
@@ -296,6 +298,25 @@ def test_ping_is_answered_with_its_content() -> None:
     client = RawClient()
     client.give(frame(frames.PING, 0, 0, b"abcdefgh"))
     assert client.take() == [(frames.PING, frames.ACK, 0, b"abcdefgh")]
+
+
+@pytest.mark.parametrize(("size", "answered"), [(10, 0), (1000, 3), (POSTPONED_BYTES, 100)])
+def test_a_bandwidth_ping_is_answered_when_much_was_sent_or_at_the_next_tick(size: int, answered: int) -> None:
+    client = RawClient()
+    client.give(frames.window_update(0, 1 << 30))
+    acknowledgement = (frames.PING, frames.ACK, 0, BANDWIDTH_PING)
+    pings = acknowledged = 0
+    for number in range(100):
+        client.give(client.call(2 * number + 1, b"x"))
+        client.server.sender.respond(2 * number + 1, bytes(size))
+        acknowledged += client.take().count(acknowledgement)
+        if acknowledged == pings:  # Go's client has one outstanding at most
+            pings += 1
+            client.give(frame(frames.PING, 0, 0, BANDWIDTH_PING))
+            acknowledged += client.take().count(acknowledgement)
+    assert answered == acknowledged
+    client.server.tick(1.0)
+    assert pings == acknowledged + client.take().count(acknowledgement)
 
 
 def test_pings_after_answers_are_never_too_many() -> None:
