@@ -148,8 +148,8 @@ class _KeepAlive:
         if self._is_over:
             return
         context = self._context
-        if context.epoch == self._callers.epoch and not context.identity:
-            self._renewals.add(self, body)  # the usual case: auth is off, or the caller has no user
+        if not (context.names_caller or context.identity or self._callers.state.enabled):
+            self._renewals.add(self, body)  # the usual case
             self._waiting += 1
             return
         self._renewals.send()  # keep the order: earlier renewals go first

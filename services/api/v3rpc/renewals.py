@@ -1,5 +1,8 @@
 """Batches the renewals of all KeepAlive streams of this worker: those of one turn of the event loop form one command.
 
+Each command costs a synced entry on every member. So renewals gather while an earlier command is unanswered, but at
+most GATHER_S: a command that was lost with its leader does not hold them back.
+
 The answer to a renewal is the lease's id and a time to live. So each renewal costs only an entry in two lists, and the
 answers of a stream are composed together. This path is for callers without a user; the renewals of others are sent one
 by one (see `lease`).
@@ -7,6 +10,7 @@ by one (see `lease`).
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from struct import pack, unpack_from
 from typing import Final, Protocol
 
@@ -19,6 +23,7 @@ from quorate.wire.messages import Op
 
 TOGETHER_MAX: Final = 4096  # renewals in one command; they take storage about a millisecond
 WAITING_MAX: Final = 20_000  # unanswered renewals of one worker; the same limit as for commands
+GATHER_S: Final = 0.05
 KNOWN_MAX: Final = 65_536  # parsed requests in the cache; above this the cache is cleared
 KNOWN_BYTES_MAX: Final = 11  # of a cached request: an id and nothing else
 
@@ -36,13 +41,14 @@ class Stream(Protocol):
 class Batch:
     """The renewals of one command."""
 
-    __slots__ = ("counts", "fields", "ids", "streams")
+    __slots__ = ("cancel_timer", "counts", "fields", "ids", "streams")
 
     def __init__(self) -> None:
         self.ids: list[int] = []
         self.fields: list[bytes] = []  # encoded ID fields of the responses
         self.streams: list[Stream] = []  # in the order of their renewals, parallel to `counts`
         self.counts: list[int] = []
+        self.cancel_timer: Callable[[], None] | None = None  # of the end of its gathering
 
 
 class Renewals:
@@ -52,7 +58,7 @@ class Renewals:
         self._ring = ring
         self._known: dict[bytes, tuple[int, bytes]] = {}
         self._batch = Batch()
-        self._waiting = 0
+        self._waiting = 0  # renewals without an answer, those of `_batch` included
 
     def add(self, stream: Stream, body: bytes) -> None:
         """Renew the lease that a LeaseKeepAliveRequest names. Raises CallFailed and DecodeError."""
@@ -65,7 +71,10 @@ class Renewals:
         batch = self._batch
         streams = batch.streams
         if not streams:
-            self._ring.soon(self.send)
+            if self._waiting == 1:
+                self._ring.soon(self.send)
+            else:
+                batch.cancel_timer = self._ring.at(self._ring.now() + GATHER_S, self.send)
         if streams and streams[-1] is stream:
             batch.counts[-1] += 1
         else:
@@ -82,9 +91,13 @@ class Renewals:
         if not batch.ids:
             return
         self._batch = Batch()
+        if batch.cancel_timer is not None:
+            batch.cancel_timer()
 
         def done(error: EtcdError | None, response: bytes) -> None:
             self._waiting -= len(batch.ids)
+            if self._waiting == len(self._batch.ids) > 0:
+                self._ring.soon(self.send)
             if error:
                 _refuse(batch, error)
             else:

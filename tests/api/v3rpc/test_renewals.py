@@ -30,7 +30,15 @@ class FakeRing:
     def __init__(self) -> None:
         self.commands: list[tuple[list[int], Done]] = []
         self.is_full = False
+        self.timers: list[Callable[[], None]] = []
         self._soon: list[Callable[[], None]] = []
+
+    def now(self) -> float:
+        return 0.0
+
+    def at(self, _when: float, callback: Callable[[], None]) -> Callable[[], None]:
+        self.timers.append(callback)
+        return lambda: self.timers.remove(callback)
 
     def soon(self, callback: Callable[[], None]) -> None:
         self._soon.append(callback)
@@ -95,6 +103,20 @@ def test_renewals_of_one_turn_are_one_command_with_separate_answers(ring: FakeRi
     ring.answer()
     assert [(1, 10), (77, 0), (-5, 600), ((1 << 63) - 1, 9_000_000_000), (0, 0)] == first.answers
     assert [(2, 10), (1, 10)] == second.answers
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_renewals_gather_until_the_earlier_command_is_answered_or_late(ring, renewals, is_answered) -> None:
+    stream = FakeStream()
+    for lease_id in (1, 2, -5):
+        renewals.add(stream, request(lease_id))
+        ring.turn()
+    assert [[1]] == [ids for ids, _ in ring.commands]
+    ring.answer() if is_answered else ring.timers[0]()
+    ring.turn()
+    assert ([2, -5], []) == (ring.commands[-1][0], ring.timers)
+    ring.answer()
+    assert [1, 2, -5] == [lease_id for lease_id, _ in stream.answers]
 
 
 def test_unusual_encodings_of_a_request_are_accepted(ring: FakeRing, renewals: Renewals) -> None:
