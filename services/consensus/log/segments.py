@@ -15,6 +15,7 @@ from quorate.node.disk.space import is_full
 from quorate.wire import system
 
 ZEROS: Final = bytes(1 << 15)  # written at once; Linux caches larger writes in units that slow every later sync
+SYNCED_BYTES: Final = 2 << 20  # of zeros at once: a sync of the log waits for the disk meanwhile
 SPARE: Final = "spare.tmp"
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
@@ -162,6 +163,8 @@ class SegmentStore:
             try:
                 system.disk.posix_fallocate(descriptor, 0, self.segment_bytes)
                 for offset in range(0, self.segment_bytes, len(ZEROS)):
+                    if offset and not offset % SYNCED_BYTES:
+                        system.disk.fsync(descriptor)
                     system.disk.pwrite(descriptor, ZEROS[: self.segment_bytes - offset], offset)
                 system.disk.fsync(descriptor)
             finally:
