@@ -37,6 +37,9 @@ from quorate.wire.sockets import Address, Channel, Endpoint
 from quorate.wire.v2 import Wait
 
 EARLY_RESULTS_MAX: Final = 4096
+# Larger answers take turns. One frame with all answers of a turn would keep the worker and its clients idle until the
+# last byte. The answers to renewals, whose order matters, are smaller.
+PROMPT_BYTES_MAX: Final = 64 * 1024
 LATE_BACKLOG_BYTES: Final = 1024 * 1024  # of a channel; above this, further large answers wait
 
 ALARM_S_MAX: Final = 3.0  # the longest delay of a refusal that waits for its alarm
@@ -83,7 +86,7 @@ class Answers:
         first = 0
         ready: list[bytes] = []
         for position, result in enumerate(results):
-            if isinstance(result, bytes) and len(result) <= PART_BYTES:
+            if isinstance(result, bytes) and len(result) <= PROMPT_BYTES_MAX:
                 ready.append(result)
                 continue
             self._send(origin, number, first, ready)

@@ -25,7 +25,7 @@ from quorate.storage.machine.state import State
 from quorate.storage.mvcc import ranges
 from quorate.storage.mvcc.ranges import KeyList
 from quorate.storage.reads.readers import range_buckets
-from quorate.storage.reads.scans import ChunkScan, Deferred, KeyScan, Scan, Task
+from quorate.storage.reads.scans import ChunkScan, Deferred, KeyScan, Page, Scan, Task
 from quorate.wire import errors, system
 from quorate.wire.backups import unpack_order
 from quorate.wire.errors import CallFailed
@@ -171,9 +171,13 @@ class ReadHandler:
             return self._key_list(request, revision, header)
         if ranges.is_large(store, request, revision):
             return Deferred(Scan(store, request, revision, header))
+        selected = ranges.select(store, request, revision)
         try:
-            return ranges.answer(store, request, revision, header, ranges.fetch_inline(store))
+            fetch = ranges.fetch_inline(store)
+            return b"".join(ranges.respond(request, selected.records, selected.count, header, fetch))
         except ranges.TooMuch:
+            if ranges.is_plain(request) and not request.keys_only:
+                return Deferred(Page(store, request, revision, header, selected))
             return Deferred(Scan(store, request, revision, header))
 
     def _key_list(self, request: rpc_pb2.RangeRequest, revision: int, header: bytes) -> bytes | Deferred:

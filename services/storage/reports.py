@@ -13,7 +13,7 @@ from quorate.wire.sockets import Address, Channel, Endpoint
 from quorate.wire.watching import WATCH_NEEDS
 
 REPORT_ENTRIES: Final = 64  # a report is due after so many entries
-REPORT_S: Final = 0.02  # or after this time, which is far below an election timeout
+REPORT_S: Final = 0.05  # or after this time, which is far below an election timeout
 IDLE_PUBLISH_S: Final = 0.05  # interval of revision updates while no watcher waits; changes are not sent then
 
 

@@ -62,7 +62,8 @@ from quorate.wire.versions import cluster_version_in
 from quorate.wire.watching import STORAGE_TO_WATCH_HELLO, unpack_history_read
 
 MEBIBYTE: Final = 1024 * 1024
-QUIET_MS: Final = 5  # silence after which pending rows are written without delaying a request
+QUIET_MS: Final = 20  # silence after which pending rows are written; a client that waits for each answer is faster
+BACKGROUND_MS: Final = 5  # between two checks whether a checkpoint or the pause after a slice has ended
 RETRY_MS: Final = 1  # a channel is full; retry soon
 IDLE_MS: Final = 500
 TOKEN_CHECK_S: Final = 10.0  # expired tokens are refused at once; this check only frees their memory
@@ -217,10 +218,12 @@ class Service:
         if not flushed or self.answers.is_late:
             return RETRY_MS
         database = self.state.database
+        if self.background.is_resting:
+            return BACKGROUND_MS if self.commits.dirty_since else RETRY_MS
+        if database.checkpoint_is_running:
+            return BACKGROUND_MS
         is_unreported = database.marks.applied_index != self._position.applied_index
-        if self.commits.dirty_since or is_unreported or database.checkpoint_is_running:
-            return QUIET_MS
-        return RETRY_MS if self.background.is_resting else IDLE_MS
+        return QUIET_MS if self.commits.dirty_since or is_unreported else IDLE_MS
 
     def _on_disk_full(self) -> None:
         self.vacuum.give_up()
@@ -290,8 +293,7 @@ class Service:
                 case Kind.WATCH_NEEDS:
                     self.publisher.set_needs(body, self.state.now)
                 case Kind.HISTORY_READ:
-                    history = History(self.state.store, unpack_history_read(body))
-                    self.readers.submit(self._history_sender(channel.peer_incarnation), history)
+                    self._read_history(History(self.state.store, unpack_history_read(body)))
                 case Kind.METRICS_READ:
                     self._metrics.request(partial(channel.send, Kind.METRICS, body[:8]))
                 case Kind.SNAPSHOT_REQUEST:
@@ -397,12 +399,17 @@ class Service:
         if self._metrics.waiting:
             self._metrics.answer()
 
-    def _history_sender(self, incarnation: int) -> Callable[[bytes], None]:
+    def _read_history(self, history: History) -> None:
+        incarnation = self._watch.peer_incarnation
+
         def send(body: bytes) -> None:
             if self._watch.peer_incarnation == incarnation:
                 self._watch.send(Kind.HISTORY, body)
 
-        return send
+        if history.needs_reader:
+            self.readers.submit(send, history)
+        else:
+            send(history.read())
 
     def _report_applied(self, now: float) -> None:
         database = self.state.database

@@ -99,8 +99,8 @@ class Member:
             read = deferred.work.read()
             assert isinstance(read, bytes)
             return read
-        while not deferred.work.is_named:
-            deferred.work.name_keys()
+        while not deferred.work.is_prepared:
+            deferred.work.prepare()
         self.state.commit()
         body = deferred.work.read()
         return body if isinstance(body, bytes) else b"".join(body)

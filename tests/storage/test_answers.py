@@ -115,6 +115,19 @@ def test_a_small_answer_goes_between_the_parts_of_a_large_one() -> None:
     assert max(len(part) for _, part in worker.parts) <= 2 * PART_BYTES
 
 
+def test_many_answers_of_medium_size_leave_in_several_frames() -> None:
+    endpoint = FakeEndpoint(1)
+    (worker,) = endpoint.channels.values()
+    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+    bodies = [bytes((number,)) * 100_000 for number in range(50)]
+    answers.reply(Origin(1, INCARNATION, 0), 1, [pack_result(0, body) for body in bodies])
+    while answers.is_late:
+        worker.taken()
+        answers.send_late()
+        assert worker.backlog_bytes < 1_200_000
+    assert [(at, [(0, body)]) for at, body in enumerate(bodies)] == [unpack_results(one)[2:] for one in worker.sent]
+
+
 def test_the_rest_of_a_large_answer_is_dropped_when_its_worker_restarts() -> None:
     endpoint = FakeEndpoint(1)
     (worker,) = endpoint.channels.values()

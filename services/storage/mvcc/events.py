@@ -44,8 +44,8 @@ SHORT_KEY_START: Final = 2  # in its KeyValue: after the tag and that byte
 
 
 class History:
-    """One request for history. It is made on the main thread; `read` runs on a reader thread after everything was
-    committed.
+    """One request for history. It is made on the main thread. If it `needs_reader`, `read` runs on a reader thread
+    after everything was committed.
     """
 
     def __init__(self, store: Store, request: HistoryRead) -> None:
@@ -56,13 +56,21 @@ class History:
         self._last = min(request.last_revision, store.revision)
         self._newest = _newest_records(store, request.key, request.range_end)
 
+    @property
+    def needs_reader(self) -> bool:
+        """Whether `read` uses the database. Most watchers that begin in the past have missed nothing, as the index
+        shows.
+        """
+        first = self._request.first_revision
+        is_unchanged = self._newest is not None and max(self._newest, default=0) < first << MAIN_SHIFT
+        return self._compact_revision <= first <= self._last and not is_unchanged
+
     def read(self) -> bytes:
         """The body of HISTORY."""
         request = self._request
-        first = request.first_revision
-        if first < self._compact_revision:
+        if request.first_revision < self._compact_revision:
             return pack_history_compacted(request.request_id, self._compact_revision)
-        if first > self._last:
+        if not self.needs_reader:
             return pack_history(request.request_id, self._last, [])
         with closing(schema.open_reader(self._path)) as connection:
             rows, complete = self._rows(connection)

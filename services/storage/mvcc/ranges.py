@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.proto import kv_pb2, rpc_pb2
 from quorate.storage.db.records import integer_field, key_of, parsed, without_value
-from quorate.storage.mvcc.kvstore import REWOUND_REVISIONS_MIN, Store
+from quorate.storage.mvcc.kvstore import REWOUND_REVISIONS_MIN, Selection, Store
 from quorate.wire.messages import MAIN_SHIFT
 from quorate.wire.ranges import CHUNK_BYTES_MAX, RangeChunk
 
@@ -119,10 +119,14 @@ def chunk(request: RangeRequest, records: list[int], revision: int, header: byte
     return RangeChunk(revision, len(blobs), len(records) > len(blobs), last_key, header, b"".join(blobs))
 
 
+def select(store: Store, request: RangeRequest, revision: int) -> Selection:
+    """The records that `respond` needs."""
+    return store.select(request.key, request.range_end, revision, 1 if request.count_only else records_wanted(request))
+
+
 def answer(store: Store, request: RangeRequest, revision: int, header: bytes, fetch: Fetch) -> bytes:
     """The RangeResponse, read on the main thread."""
-    limit = 1 if request.count_only else records_wanted(request)
-    selected = store.select(request.key, request.range_end, revision, limit)
+    selected = select(store, request, revision)
     return b"".join(respond(request, selected.records, selected.count, header, fetch))
 
 
@@ -195,7 +199,7 @@ def fetch_inline(store: Store) -> Fetch:
             piece = store.blobs(records[start : start + 64])
             size += sum(map(len, piece))
             blobs += piece
-            if size > INLINE_BYTES_MAX and len(blobs) < len(records):
+            if size * len(records) > INLINE_BYTES_MAX * len(blobs) and len(blobs) < len(records):  # if all are alike
                 raise TooMuch
         return blobs
 

@@ -37,7 +37,7 @@ class Readers:
         self._pool = system.thread_pool(READER_THREADS, "reader")
         self._waiting: deque[tuple[Deliver, Work, Refuse | None]] = deque()
         self._tasks: deque[tuple[Deliver, Work, Refuse | None]] = deque()
-        self._naming: tuple[Deliver, Scan, Refuse | None] | None = None
+        self._preparing: tuple[Deliver, Scan, Refuse | None] | None = None
         self._reading: dict[Future[Body], tuple[Deliver, Work]] = {}
         self._paused: list[Scan] = []  # until more of their flows was sent
 
@@ -57,7 +57,7 @@ class Readers:
     @property
     def wants_turn(self) -> bool:
         """Whether the main thread has something to do for a queued read now."""
-        return self._naming is not None or self._startable is not None
+        return self._preparing is not None or self._startable is not None
 
     @property
     def _startable(self) -> deque[tuple[Deliver, Work, Refuse | None]] | None:
@@ -76,15 +76,15 @@ class Readers:
             yield work.revision
         for scan in self._paused:
             yield scan.revision
-        if self._naming:
-            yield self._naming[1].revision
+        if self._preparing:
+            yield self._preparing[1].revision
 
     def advance(self, commit: Callable[[], bool]) -> None:
         """Do one slice for the first scan in the queue, or start a reader.
 
         `commit` writes the pending rows before a reader starts. It returns False if the disk is full.
         """
-        if self._naming is None:
+        if self._preparing is None:
             startable = self._startable
             if startable is None:
                 return
@@ -92,12 +92,12 @@ class Readers:
             if not isinstance(work, Scan):
                 self._start(deliver, work, refuse, commit)
                 return
-            self._naming = (deliver, work, refuse)
-        deliver, scan, refuse = self._naming
-        if not scan.is_named:
-            scan.name_keys()
-        if scan.is_named:
-            self._naming = None
+            self._preparing = (deliver, work, refuse)
+        deliver, scan, refuse = self._preparing
+        if not scan.is_prepared:
+            scan.prepare()
+        if scan.is_prepared:
+            self._preparing = None
             if scan.needs_reader:
                 self._start(deliver, scan, refuse, commit)
             else:
@@ -128,9 +128,9 @@ class Readers:
 
     def on_disk_full(self) -> None:
         """Refuse the queued reads that can be refused: the changes applied before them cannot be written."""
-        if self._naming is not None:
-            self._waiting.appendleft(self._naming)
-            self._naming = None
+        if self._preparing is not None:
+            self._waiting.appendleft(self._preparing)
+            self._preparing = None
         waiting = (*self._waiting, *self._tasks)
         self._waiting.clear()
         self._tasks.clear()

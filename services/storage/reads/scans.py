@@ -9,6 +9,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from functools import partial
 from heapq import merge
 from itertools import chain, islice
 from typing import Final, Protocol
@@ -18,7 +19,7 @@ from quorate.storage.db import schema
 from quorate.storage.db.database import read_blobs, read_in_order
 from quorate.storage.db.records import integer_field
 from quorate.storage.mvcc import ranges
-from quorate.storage.mvcc.kvstore import Store, walk_back
+from quorate.storage.mvcc.kvstore import Selection, Store, walk_back
 from quorate.storage.mvcc.ranges import KeyList
 from quorate.storage.reads.flows import PART_BYTES, STRETCH_BYTES, Flow
 from quorate.wire import system
@@ -68,7 +69,7 @@ class Scan:
         self.request = request
         self.revision = revision
         self.header = header
-        self.is_named = False  # all keys were collected
+        self.is_prepared = False  # the main thread has done its part
         self.flow: Flow | None = None  # the answer, once `read_stretch` is used
         self.began = system.clock.perf_counter()
         self._store = store
@@ -107,7 +108,7 @@ class Scan:
         """Whether a reader thread is needed after all keys were collected."""
         return True
 
-    def name_keys(self) -> None:
+    def prepare(self) -> None:
         """Collect the next slice of keys."""
         slice_ = self._next_keys()
         newest = self._store.index.newest
@@ -123,7 +124,7 @@ class Scan:
                 elif record & 1:
                     continue
                 records.append(record)
-        self.is_named = len(slice_) < SLICE_KEYS or (0 < self._wanted <= len(records) - len(self._walks))
+        self.is_prepared = len(slice_) < SLICE_KEYS or (0 < self._wanted <= len(records) - len(self._walks))
 
     def read(self) -> Body:
         """The answer. Runs on a reader thread once all keys were collected and their records committed."""
@@ -131,7 +132,7 @@ class Scan:
             records = self._walked(connection)
 
             def fetch(wanted: list[int]) -> list[bytes]:
-                pieces = _pieces(connection, wanted)
+                pieces = _pieces(partial(read_in_order, connection), wanted)
                 # A million small objects would fragment the memory.
                 return list(map(b"".join, pieces)) if self._joins_blobs else list(chain.from_iterable(pieces))
 
@@ -157,7 +158,7 @@ class Scan:
                 self._records, self._ending = records[:limit], ranges.ending(count, count > limit)
                 flow.add(self.header)
             ends_at = flow.size + STRETCH_BYTES
-            for piece in _pieces(connection, self._records, self._read_records):
+            for piece in _pieces(partial(read_in_order, connection), self._records, self._read_records):
                 flow.add(b"".join(piece))
                 self._read_records += len(piece)
                 if flow.is_unwanted or flow.size >= ends_at:
@@ -184,14 +185,48 @@ class Scan:
         return ranges.respond(self.request, records, count, self.header, fetch)
 
 
-def _pieces(connection: sqlite3.Connection, records: list[int], start: int = 0) -> Iterator[list[bytes]]:
+def _pieces(fetch: ranges.Fetch, records: list[int], start: int = 0) -> Iterator[list[bytes]]:
     """The blobs of records in order from a position, about PART_BYTES at once."""
     count = FETCH_RECORDS_FIRST
     while start < len(records):
-        piece = read_in_order(connection, records[start : start + count])
+        piece = fetch(records[start : start + count])
         yield piece
         start += count
         count = max(1, min(FETCH_RECORDS, PART_BYTES * len(piece) // sum(map(len, piece))))
+
+
+class Page(Scan):
+    """A plain range of few keys whose values are too large for one turn, such as a page of a list of Kubernetes.
+
+    The main thread fetches them in slices, from memory if they are recent. That needs no commit, no connection and no
+    hand-over of the interpreter lock. A reader takes over if the page turns out to be longer than a stretch.
+    """
+
+    def __init__(self, store: Store, request: rpc_pb2.RangeRequest, revision: int, header: bytes, selected: Selection):
+        super().__init__(store, request, revision, header)
+        self._records, self._count = selected.records, selected.count
+        self._pieces = _pieces(store.blobs, selected.records)
+        self._parts: list[bytes] = []
+        self._fetched_records = self._fetched_bytes = 0
+
+    @property
+    def needs_reader(self) -> bool:
+        return self._fetched_records < len(self._records)
+
+    def prepare(self) -> None:
+        piece = next(self._pieces)
+        self._parts.append(b"".join(piece))
+        self._fetched_records += len(piece)
+        self._fetched_bytes += len(self._parts[-1])
+        is_long = self._fetched_bytes * len(self._records) > STRETCH_BYTES * self._fetched_records
+        self.is_prepared = is_long or not self.needs_reader
+        if is_long and self.needs_reader:
+            self._parts = []
+
+    def read(self) -> Body:
+        if self.needs_reader:
+            return super().read()
+        return [self.header, *self._parts, ranges.ending(self._count, self._count > len(self._records))]
 
 
 class KeyScan(Scan):
@@ -205,7 +240,7 @@ class KeyScan(Scan):
     def needs_reader(self) -> bool:
         return bool(self._list.missing)
 
-    def name_keys(self) -> None:
+    def prepare(self) -> None:
         slice_ = self._next_keys()
         records = list(map(self._store.index.newest.__getitem__, slice_))
         if not self._is_current or self._has_dead:
@@ -220,7 +255,7 @@ class KeyScan(Scan):
                     alive.append(record)
             records = alive
         self._list.add(records)
-        self.is_named = len(slice_) < SLICE_KEYS
+        self.is_prepared = len(slice_) < SLICE_KEYS
 
     def read(self) -> Body:
         records = self._list.missing

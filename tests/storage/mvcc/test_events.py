@@ -113,3 +113,15 @@ def put_many(member: Member, keys: int, count: int) -> int:
         puts = [rpc_pb2.PutRequest(key=b"k%d" % (number % keys), value=b"v") for number in range(start, start + 100)]
         member.apply_all([pack_command(Op.PUT, each.SerializeToString()) for each in puts])
     return member.state.store.revision
+
+
+@pytest.mark.parametrize("range_end", [b"", b"l"])
+@pytest.mark.parametrize(("first", "needs_reader"), [(2, True), (3, True), (4, False), (5, False)])
+def test_history_needs_no_reader_after_the_last_change_of_its_keys(member, range_end, first, needs_reader) -> None:
+    member.put(b"k")
+    member.delete(b"k")
+    member.put(b"other")
+    history = History(member.state.store, HistoryRead(1, first, 99, 100, 1 << 20, True, b"k", range_end))
+    assert needs_reader == history.needs_reader
+    member.state.commit()
+    assert (1, 0, 4, max(0, 4 - first)) == HISTORY.unpack_from(history.read())

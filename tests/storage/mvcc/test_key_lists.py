@@ -79,8 +79,8 @@ def test_a_second_key_list_reads_no_rows(member: Member, monkeypatch: pytest.Mon
 def named(member: Member) -> KeyScan:
     store = member.state.store
     scan = KeyScan(store, EVERYTHING, store.revision, b"")
-    while not scan.is_named:
-        scan.name_keys()
+    while not scan.is_prepared:
+        scan.prepare()
     return scan
 
 
@@ -88,14 +88,14 @@ def test_changes_between_two_slices_are_not_in_the_list(member: Member) -> None:
     store = member.state.store
     whole = expected(member)
     scan = KeyScan(store, EVERYTHING, store.revision, b"")
-    scan.name_keys()
+    scan.prepare()
     keys = [pair.key for pair in whole.kvs]
     member.put(keys[-1], b"changed")
     member.delete(keys[-2])
     member.put(b"new")
     member.delete(keys[0])
-    while not scan.is_named:
-        scan.name_keys()
+    while not scan.is_prepared:
+        scan.prepare()
     member.state.commit()
     found = rpc_pb2.RangeResponse.FromString(b"".join(scan.read()))
     whole.ClearField("header")

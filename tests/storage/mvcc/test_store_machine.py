@@ -192,8 +192,8 @@ class StoreMachine(RuleBasedStateMachine):
         expected = self.twin.range(request)
         scan = scans.Scan(self.member.state.store, request, revision, b"")
         changed = False
-        while not scan.is_named:
-            scan.name_keys()
+        while not scan.is_prepared:
+            scan.prepare()
             if not changed:
                 changed = True
                 self.compare(Op.DELETE_RANGE, rpc_pb2.DeleteRangeRequest(key=b"a/2", range_end=b"\0"))
@@ -219,7 +219,8 @@ class StoreMachine(RuleBasedStateMachine):
         while first <= last:
             question = HistoryRead(5, first, last, most, 1 << 20, previous, key, end)
             history = History(self.member.state.store, question)
-            self.member.state.commit()
+            if history.needs_reader:
+                self.member.state.commit()
             body = history.read()
             request_id, compact_revision, complete, count = HISTORY.unpack_from(body)
             assert 5 == request_id
