@@ -25,7 +25,7 @@ from quorate.storage.backup.sender import NICENESS
 from quorate.wire import system
 
 TURN_S: Final = 0.1  # the resolution of times in the backup
-TURN_S_MAX: Final = 1.0
+TURN_S_MAX: Final = 0.5
 REST_SHARE: Final = 10  # the pause after a turn is at least this many times its processor time
 BEGIN_S: Final = 30.0  # of a requested full backup
 FINISH_S: Final = 3.0  # for the last piece; supervisor waits five
@@ -78,7 +78,7 @@ def ship(shipper: Shipper, stop: Event) -> None:
         began_s = system.clock.thread_time()
         shipper.turn()
         spent_s = system.clock.thread_time() - began_s
-        pause_s = min(TURN_S_MAX, spent_s if shipper.is_behind else max(TURN_S, REST_SHARE * spent_s))
+        pause_s = min(TURN_S_MAX, 0.0 if shipper.is_behind else max(TURN_S, REST_SHARE * spent_s))
     system.clock.sleep(TURN_S)  # storage commits its last rows
     shipper.finish()
 

@@ -61,8 +61,10 @@ def unpack_steps(body: bytes) -> Iterator[Step]:
 
 
 def pack(header: Header, body: bytes) -> bytes:
-    content = json.dumps(asdict(header) | {"position": header.position._asdict()}).encode() + b"\n" + body
-    return content + hashlib.sha256(content).digest()
+    line = json.dumps(asdict(header) | {"position": header.position._asdict()}).encode() + b"\n"
+    digest = hashlib.sha256(line)
+    digest.update(body)
+    return b"".join((line, body, digest.digest()))
 
 
 def unpack(piece: bytes) -> tuple[Header, bytes]:

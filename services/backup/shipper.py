@@ -94,7 +94,8 @@ class Shipper:
     @property
     def is_behind(self) -> bool:
         """Whether changes wait to be read, so that the next turn should follow soon."""
-        return self._writer is not None and self._writer.is_behind and not self.state.problem
+        writer = self._writer
+        return writer is not None and writer.is_behind and writer.has_room and self._now() - self._failed_at > RETRY_S
 
     def request_full(self) -> Future[Header]:
         """Make a full backup, after a takeover if necessary. The future has its piece 0, or fails with Refused.

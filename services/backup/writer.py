@@ -28,7 +28,7 @@ class Writer:
         self._sightings = sightings
         self._follower = Follower(first.position)
         self._time_ms = first.time_ms
-        self._open = bytearray()  # the steps of the next piece
+        self._open: list[bytes] = []  # the packed steps of the next piece
         self._queue = deque([(first, b"")])
 
     @property
@@ -53,22 +53,23 @@ class Writer:
             self._time_ms = now_ms
         elif len(steps) > 1:
             self._time_ms = steps[-2].time_ms
-        self._open += pieces.pack_steps(steps)
-        if len(self._open) >= PIECE_BYTES:
+        if steps:
+            self._open.append(pieces.pack_steps(steps))
+        if sum(map(len, self._open)) >= PIECE_BYTES:
             self.close_piece(had_base)
 
     def close_piece(self, had_base: bool) -> None:
         """Queue what was read. A closed piece never changes: an upload that seemed to fail may have arrived."""
+        body, self._open = b"".join(self._open), []
         self.closed = replace(
             self.closed,
             number=self.closed.number + 1,
             time_ms=self._time_ms,
             position=self._follower.position,
-            total_bytes=self.closed.total_bytes + len(self._open),
+            total_bytes=self.closed.total_bytes + len(body),
             had_base=had_base,
         )
-        self._queue.append((self.closed, bytes(self._open)))
-        self._open.clear()
+        self._queue.append((self.closed, body))
 
     def branch(self, segment: str, had_base: bool) -> None:
         """Close a piece, and continue in a new segment."""

@@ -21,7 +21,7 @@ from quorate.ctl.files.bbolt import BboltError, BboltFile
 from quorate.proto import kv_pb2
 from quorate.storage.backup import changes, restoration
 from quorate.storage.backup.changes import EVERYTHING, KEYS, LEASES, META, MOMENTS, TABLES, Edit, Step
-from quorate.storage.backup.etcd_file import LEASE_ID_TAG, NUMBER, TTL_TAG
+from quorate.storage.backup.etcd_file import LEASE_ID_TAG, NUMBER, TTL_TAG, lease_key
 from quorate.storage.db.records import integer_field
 from quorate.wire import system
 
@@ -147,7 +147,7 @@ class Overlay:
     def _add_leases(self, later: Iterator[Step]) -> None:
         """Add the leases of keys that were put after the last whole step. The next whole step has their TTLs."""
         leases = self._tables[LEASES]
-        wanted = {lease.to_bytes(8, "big", signed=True): lease for lease in self._leased.values() if lease}
+        wanted = {lease_key(lease): lease for lease in self._leased.values() if lease}
         if not wanted.keys() - leases.keys():
             return
         edits: list[Edit] = []

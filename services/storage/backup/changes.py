@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 import google_crc32c
 
 from quorate.storage.backup import etcd_file, moments_backup
-from quorate.storage.backup.etcd_file import REVISION, TOMBSTONE
+from quorate.storage.backup.etcd_file import LEASE_ROWS, REVISION, TOMBSTONE
 from quorate.storage.db import schema
 from quorate.storage.db.database import damaged
 from quorate.storage.db.records import KEY_TAG, bytes_field, key_of, key_value_of
@@ -96,6 +96,14 @@ class Step(NamedTuple):
     revision: int
     is_whole: bool
     edits: list[Edit]
+
+
+class _Sums(NamedTuple):
+    """For each part of the `TABLES`, a cheap value that changes with it. None before the first read."""
+
+    leases: object = None
+    users: object = None
+    v2: object = None
 
 
 class Source:
@@ -190,7 +198,7 @@ def contradicts(connection: sqlite3.Connection, position: Position) -> bool:
 
 def tables_of(connection: sqlite3.Connection) -> Content:
     """The content of the `TABLES`."""
-    return {name: content for _, read in _PARTS for name, content in read(connection).items()}
+    return {LEASES: etcd_file.leases(connection.execute(LEASE_ROWS))} | etcd_file.auth(connection) | _v2(connection)
 
 
 class Follower:
@@ -199,8 +207,9 @@ class Follower:
     def __init__(self, position: Position) -> None:
         self.position = position
         self._compact_revision = -1
-        self._sums: dict[object, object] = {}  # by part, when it was last read
-        self._hashes: dict[bytes, dict[bytes, int]] = {}  # of the values, by bucket and key
+        self._sums = _Sums()
+        self._lease_rows: set[tuple[int, ...]] = set()
+        self._hashes: dict[bytes, dict[bytes, int]] = {}  # of the other values, by bucket and key
 
     def read(self, connection: sqlite3.Connection, sightings: Sequence[Sighting], now_ms: int) -> list[Step]:
         """The next steps, one for each later sighting; none if nothing has changed. The last one is whole unless there
@@ -224,15 +233,18 @@ class Follower:
         return steps
 
     def _table_edits(self, connection: sqlite3.Connection, marks: Marks) -> list[Edit]:
-        sums: dict[object, object] = {read: summed(connection) for summed, read in _PARTS}
-        changed: Content = {}
-        for _, read in _PARTS:
-            if sums[read] != self._sums.get(read):
-                changed |= read(connection)
-        edits: list[Edit] = []
+        """Reads only the parts whose sums have changed. All reads come before the first change of this object."""
+        before, sums = self._sums, _sums(connection)
+        rows = set(connection.execute(LEASE_ROWS)) if sums.leases != before.leases else None
+        granted = {} if rows is None else etcd_file.leases(rows - self._lease_rows)
+        changed = etcd_file.auth(connection) if sums.users != before.users else {}
+        changed |= _v2(connection) if sums.v2 != before.v2 else {}
+        edits: list[Edit] = [(name, EVERYTHING, None) for name in TABLES if before.leases is None]
+        if rows is not None:
+            edits += [(LEASES, etcd_file.lease_key(lease), None) for lease, *_ in self._lease_rows - rows]
+            edits += [(LEASES, key, value) for key, value in granted.items()]
+            self._lease_rows = rows
         for name, content in changed.items():
-            if name not in self._hashes:
-                edits.append((name, EVERYTHING, None))
             old = self._hashes.get(name, {})
             new = self._hashes[name] = {key: hash(value) for key, value in content.items()}
             edits += [(name, key, None) for key in old.keys() - new.keys()]
@@ -319,17 +331,10 @@ def _checksum(record: int, previous: int, crc: int) -> int:
     return crc ^ seal_of(record, previous, b"")
 
 
-def _sum_of_v2(connection: sqlite3.Connection) -> object:
-    return connection.execute("SELECT crc FROM v2_state").fetchall() if v2_tables.are_used(connection) else []
+def _sums(connection: sqlite3.Connection) -> _Sums:
+    v2 = connection.execute("SELECT crc FROM v2_state").fetchall() if v2_tables.are_used(connection) else []
+    return _Sums(connection.execute(_SUM_OF_LEASES).fetchall(), connection.execute(_SUM_OF_USERS).fetchall(), v2)
 
 
 def _v2(connection: sqlite3.Connection) -> Content:
     return {v2_backup.NAME: dict(v2_backup.items(connection)) if v2_tables.are_used(connection) else {}}
-
-
-# The parts of the `TABLES`: a cheap value that changes with a part, and the part's content.
-_PARTS: Final[tuple[tuple[Callable[[sqlite3.Connection], object], Callable[[sqlite3.Connection], Content]], ...]] = (
-    (lambda connection: connection.execute(_SUM_OF_LEASES).fetchall(), lambda each: {LEASES: etcd_file.leases(each)}),
-    (lambda connection: connection.execute(_SUM_OF_USERS).fetchall(), etcd_file.auth),
-    (_sum_of_v2, _v2),
-)

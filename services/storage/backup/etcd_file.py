@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import sqlite3
+from collections.abc import Iterable
 from struct import Struct
 from typing import Any, Final
 
@@ -26,6 +27,7 @@ NUMBER: Final = Struct(">Q")
 TOMBSTONE: Final = b"t"
 _VARINT_BYTES_MAX: Final = 5  # of the length of any blob: SQLite's limit is 2 GiB
 LEASE_ID_TAG, TTL_TAG, REMAINING_TAG = b"\x08", b"\x10", b"\x18"  # in etcd's leasepb.Lease
+LEASE_ROWS: Final = "SELECT id, granted_ttl, remaining_ttl, crc FROM lease"
 
 
 def _varint_bytes(size: str, *, is_framed: bool = False) -> str:
@@ -60,7 +62,7 @@ def etcd_file(connection: sqlite3.Connection, members: rpc_pb2.MemberListRespons
         [
             Bucket(b"key", list(leaves(connection.execute(_SIZES))), _History(connection).read),
             bucket_of(b"meta", _meta(marks, members)),
-            bucket_of(b"lease", leases(connection)),
+            bucket_of(b"lease", leases(connection.execute(LEASE_ROWS))),
             bucket_of(b"alarm", _alarms(connection)),
             bucket_of(b"members", {_member_key(one): _member(one) for one in members.members}),
             bucket_of(b"members_removed", {}),
@@ -116,15 +118,18 @@ def _meta(marks: tuple[int, int, int, int, int], members: rpc_pb2.MemberListResp
     return content
 
 
-def leases(connection: sqlite3.Connection) -> dict[bytes, bytes]:
-    """Leases by id: ID (1), TTL (2) and, if less time was left, RemainingTTL (3)."""
-    rows = schema.opened(connection.execute("SELECT id, granted_ttl, remaining_ttl, crc FROM lease"))
+def leases(rows: Iterable[tuple[Any, ...]]) -> dict[bytes, bytes]:
+    """Rows of `LEASE_ROWS` by id: ID (1), TTL (2) and, if less time was left, RemainingTTL (3)."""
     return {
-        lease.to_bytes(8, "big", signed=True): integer_field(LEASE_ID_TAG, lease)
+        lease_key(lease): integer_field(LEASE_ID_TAG, lease)
         + integer_field(TTL_TAG, granted_ttl)
         + integer_field(REMAINING_TAG, remaining_ttl if remaining_ttl < granted_ttl else 0)
-        for lease, granted_ttl, remaining_ttl in rows
+        for lease, granted_ttl, remaining_ttl in schema.opened(rows)
     }
+
+
+def lease_key(lease: int) -> bytes:
+    return lease.to_bytes(8, "big", signed=True)
 
 
 def _alarms(connection: sqlite3.Connection) -> dict[bytes, bytes]:
