@@ -18,6 +18,7 @@ from quorate.backup.shipper import Refused, Shipper, Surroundings
 from quorate.backup.sightings import Sightings
 from quorate.backup.verifier import Verifier
 from quorate.node.backups import State
+from quorate.node.places import SIGHTINGS_FILE
 from quorate.node.process import board, lifecycle
 from quorate.node.settings.config import Config
 from quorate.storage.backup.changes import Source, Unreadable
@@ -45,7 +46,7 @@ def main(config: Config) -> None:
         board.beat()
         if stop.wait(TURN_S):
             return
-    sightings = Sightings()
+    sightings = Sightings(config.run_path / SIGHTINGS_FILE)
     around = Surroundings(confirmed[0].header.cluster_id, confirm, Random())  # noqa: S311 - no secret
     shipper = Shipper(config, archive, sightings, around)
     verifier = Verifier(config, archive, shipper)

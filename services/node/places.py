@@ -22,6 +22,7 @@ CALLS_SOCKET: Final = "calls.sock"  # in the run directory: socket of the first 
 MEMBER_SOCKET: Final = "member.sock"  # in the run directory: socket of the first api worker, for the backup process
 BACKUP_SOCKET: Final = "backup.sock"  # in the run directory: socket of the backup process, for the api workers
 BACKUP_STATE_FILE: Final = "backup.json"  # in the run directory: the last report of the backup process
+SIGHTINGS_FILE: Final = "backup.seen"  # in the run directory: the times of revisions that are not shipped yet
 LEDGER_FILE: Final = "counters.json"  # in the run directory: the counts of processes that have ended
 RENDERED_FILE: Final = "config.json"  # in the run directory
 LOCK_FILE: Final = "lock"  # in the run directory, locked while the node runs

@@ -16,7 +16,7 @@ from tests.backup.world import content_of
 from tests.storage.member import Member
 
 
-@pytest.mark.parametrize("seed", seeds.series(range(2)))
+@pytest.mark.parametrize("seed", seeds.series(range(3, 5)))
 def test_random_commands_are_restored_to_any_moment_over_takeovers_and_full_backups(world, seed):
     dice = random.Random(seed)
     first = world.node("m1", backup_full_interval=9000)

@@ -282,10 +282,21 @@ def test_a_target_on_the_disk_of_the_member_leaves_it_room(tmp_path, monkeypatch
     assert [] == os.listdir(tmp_path / "target" / "a")  # noqa: PTH208 - names
 
 
-def test_sightings_are_thinned_out_and_keep_the_oldest(monkeypatch):
+def test_sightings_are_thinned_out_and_keep_the_oldest(monkeypatch, tmp_path):
     monkeypatch.setattr(sightings, "SIGHTINGS_MAX", 8)
-    seen = Sightings()
+    seen = Sightings(tmp_path / "seen")
     for revision in range(1, 100):
         seen.note(revision * 100, revision)
     kept = [each.revision for each in seen.after(0)]
     assert (1, 99, True) == (kept[0], kept[-1], len(kept) <= 8)
+
+
+def test_sightings_survive_a_restart_in_a_file_of_bounded_size(monkeypatch, tmp_path):
+    monkeypatch.setattr(sightings, "APPENDED_MAX", 5)
+    seen = Sightings(file := tmp_path / "seen")
+    for revision in range(1, 50):
+        seen.note(revision * 100, revision)
+        seen.forget(revision - 3)
+    file.write_bytes(file.read_bytes() + b"cut")
+    assert [(4700, 47), (4800, 48), (4900, 49)] == Sightings(file).after(46)
+    assert file.stat().st_size < 200

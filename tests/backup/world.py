@@ -85,7 +85,7 @@ class Node:
         self.restart_shipper()
 
     def restart_shipper(self):
-        self.sightings = Sightings()
+        self.sightings = Sightings(self.config.run_path / "seen")
         around = Surroundings(CLUSTER_ID, self.confirm, random.Random(self.config.name), self.world.clock, at_once)
         self.shipper = Shipper(self.config, Archive(self.target, self.keys), self.sightings, around)
 
