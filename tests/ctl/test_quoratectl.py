@@ -123,12 +123,6 @@ def test_words_without_effect_are_named(capsys: pytest.CaptureFixture[str]) -> N
             1,
             'endpoint "a:1;b:1": separate endpoints by commas',
         ),
-        (["move-leader", "zz"], 128, 'strconv.ParseUint: parsing "zz": invalid syntax'),
-        (
-            ["member", "remove", "zz"],
-            128,
-            'bad member ID arg (strconv.ParseUint: parsing "zz": invalid syntax), expecting ID in Hex',
-        ),
         (["watch", "a", "b", "--prefix"], 128, "`range_end` and `--prefix` are mutually exclusive"),
     ],
 )

@@ -12,6 +12,7 @@ from quorate.client import methods
 from quorate.client.errors import EtcdError
 from quorate.ctl import go_text
 from quorate.ctl.admin.endpoint import CLUSTER, endpoints_of
+from quorate.ctl.admin.member import find_member
 from quorate.ctl.commands import PROGRAM, Group, command
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch
@@ -63,15 +64,12 @@ def defrag(settings: Settings, words: tuple[str, ...], cluster: bool, data_dir: 
         raise Failure("", ERROR)
 
 
-@command("<member id>")
+@command("<member id or name>")
 def move_leader(settings: Settings, words: tuple[str, ...]) -> None:
     """Hand leadership to another member; the leader has to be among the endpoints."""
     if len(words) != 1:
         raise bad_arguments("move-leader command needs 1 argument")
-    try:
-        target = go_text.parse_int(words[0], 16, signed=False)
-    except ValueError as error:
-        raise bad_arguments(str(error)) from None
+    target = find_member(settings, words[0])
     printer = settings.printer()
     leader, endpoint = complete(_leader(settings))
     request = rpc.MoveLeaderRequest(targetID=target)

@@ -14,17 +14,44 @@ from quorate.ctl.settings import Settings
 from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
 
+ID_DIGITS: Final = 14  # so many hexadecimal digits are an id; the host name of a container has 12
+
 member: Final = Group("member", help="Membership related commands.")
 
 
-def parse_member_id(words: tuple[str, ...]) -> int:
-    """Parse the words, which must be one member id."""
+def find_member(settings: Settings, word: str, complaint: str = "{}") -> int:
+    """The id of the member with this id or name. An id wins over a name that looks like it.
+
+    An unknown id is returned, so that the cluster rejects it. Another unknown word is a Failure with etcdctl's text,
+    which is `complaint` around the error of the parser.
+    """
+    try:
+        parsed: int | Failure = go_text.parse_int(word, 16, signed=False)
+    except ValueError as error:
+        parsed = bad_arguments(complaint.format(error))
+    if isinstance(parsed, int) and len(word) >= ID_DIGITS:
+        return parsed
+    try:
+        members = settings.call(methods.MEMBER_LIST, rpc.MemberListRequest()).members if word else ()
+    except Failure as failure:
+        if isinstance(parsed, int):
+            raise
+        failure.add_note(f"cannot look up the name: {failure.text}")
+        raise parsed from failure
+    named = [one.ID for one in members if parsed == one.ID] or [one.ID for one in members if one.name == word]
+    if len(named) > 1:
+        raise bad_arguments(f"several members have this name; give one of {', '.join(f'{one:x}' for one in named)}")
+    if named:
+        return named[0]
+    if isinstance(parsed, Failure):
+        raise parsed
+    return parsed
+
+
+def _member_id(settings: Settings, words: tuple[str, ...]) -> int:
     if len(words) != 1:
         raise bad_arguments("member ID is not provided")
-    try:
-        return go_text.parse_int(words[0], 16, signed=False)
-    except ValueError as error:
-        raise bad_arguments(f"bad member ID arg ({error}), expecting ID in Hex") from None
+    return find_member(settings, words[0], "bad member ID arg ({}), expecting ID in Hex")
 
 
 @member.subcommand("", text("--consistency", default="l", help="Linearizable(l) or Serializable(s)"), name="list")
@@ -90,23 +117,24 @@ def _change(settings: Settings, method: Method[Q, Any], request: Q, done: str, m
     printer.member_change(done, member_id, settings.call(method, request))
 
 
-@member.subcommand("<member id>")
+@member.subcommand("<member id or name>")
 def remove(settings: Settings, words: tuple[str, ...]) -> None:
     """Remove a member."""
-    member_id = parse_member_id(words)
+    member_id = _member_id(settings, words)
     _change(settings, methods.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=member_id), "removed from", member_id)
 
 
-@member.subcommand("<member id>", text("--peer-urls", help="comma separated peer URLs for the updated member."))
+@member.subcommand("<member id or name>", text("--peer-urls", help="comma separated peer URLs for the updated member."))
 def update(settings: Settings, words: tuple[str, ...], peer_urls: str) -> None:
     """Give a member other peer URLs."""
-    member_id = parse_member_id(words)
-    request = rpc.MemberUpdateRequest(ID=member_id, peerURLs=_peer_urls(peer_urls))
+    urls = _peer_urls(peer_urls) if len(words) == 1 else []  # before a name is looked up
+    member_id = _member_id(settings, words)
+    request = rpc.MemberUpdateRequest(ID=member_id, peerURLs=urls)
     _change(settings, methods.MEMBER_UPDATE, request, "updated in", member_id)
 
 
-@member.subcommand("<member id>")
+@member.subcommand("<member id or name>")
 def promote(settings: Settings, words: tuple[str, ...]) -> None:
     """Let a learner vote."""
-    member_id = parse_member_id(words)
+    member_id = _member_id(settings, words)
     _change(settings, methods.MEMBER_PROMOTE, rpc.MemberPromoteRequest(ID=member_id), "promoted in", member_id)
