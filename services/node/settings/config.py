@@ -289,6 +289,8 @@ class Quorate:
     )
     record_changes: bool = flag(False, "Record the user and the time of each change. All members have to know this.")
     console: str = flag("on", "What browsers may do at /console/: 'on', 'read-only', or 'off' for no console.")
+    join: Words = flag([], "Client URLs of a running cluster; a member without data adds itself to it.")
+    replace: str = flag("", "Name or id of a lost member, which --join removes first.")
     backup_to: str = flag("", "Directory or s3://bucket/prefix that gets full backups and all changes between them.")
     backup_key_file: str = flag("", "File of age-keygen; the backup is encrypted with its first key.")
     backup_full_interval: Duration = flag(86_400_000, "Longest time between two full backups.")

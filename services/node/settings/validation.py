@@ -210,6 +210,10 @@ def _bootstrap(config: Config) -> None:
     if sum(bool(way) for way in ways) > 1:
         names = '"initial-cluster", "discovery", "discovery-endpoints" or "discovery-srv"'
         raise Invalid(f"multiple discovery or bootstrap flags are set. Choose one of {names}")
+    if config.join and (any(ways[1:]) or config.force_new_cluster):
+        raise Invalid("--join cannot be combined with discovery or --force-new-cluster: drop one of them")
+    if config.replace and not config.join:
+        raise Invalid("--replace needs --join with the client URL of a running member")
     if config.discovery_fallback not in ("exit", "proxy"):
         raise Invalid(f'invalid value "{config.discovery_fallback}" for discovery-fallback: it has to be exit')
     if config.initial_cluster_state not in ("new", "existing"):
