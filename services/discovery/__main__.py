@@ -1,6 +1,7 @@
 """Find the founding members of the cluster, add them to the settings as --initial-cluster, and start the supervisor.
 
-A member that already has a log restarts from it and skips the discovery.
+A member that already has a log restarts from it and skips the discovery. With --join the members are those of a
+running cluster (`joining`).
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Any
 
 from quorate.consensus.log.segments import segment_paths
 from quorate.consensus.members.membership import derive_member_id
-from quorate.discovery import records, registry, v2, v3
+from quorate.discovery import joining, promotion, records, registry, v2, v3
 from quorate.discovery.registry import DiscoveryFailed, Registry
 from quorate.node import launch, logs
 from quorate.node.launcher import run_directory
@@ -45,16 +46,18 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, stopped)
     accept_signals()
-    if not segment_paths(config.wal_path):
+    if config.join or not segment_paths(config.wal_path):
         try:
-            settings = found(config)
+            settings = joining.settings(config) if config.join else found(config)
         except (DiscoveryFailed, OSError) as error:
             sentence = str(error)
-            log.fatal("discovery failed", error=sentence)
+            log.fatal("joining failed" if config.join else "discovery failed", error=sentence)
             sys.stderr.write(f"quorate: {sentence}\n")
             leave()
             sys.exit(launch.EXIT_ERROR)
         configuration.render(replace(config, **settings), path)
+    if config.join and joining.mark_of(config).exists():
+        promotion.start()
     launch.exec_supervisor(dict(os.environ))
 
 
