@@ -32,7 +32,7 @@ from quorate.consensus.recovery.replacement import Claim, claim_sender
 from quorate.consensus.recovery.stand_in import StandIn
 from quorate.consensus.start import bootstrap, member_list
 from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.new_cluster import force_new_cluster
+from quorate.consensus.start.new_cluster import TERMS_APART_MAX, force_new_cluster, record_flag, without_spent_flag
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET
 from quorate.node.process import lifecycle, memory
@@ -53,7 +53,6 @@ log = logs.named()
 
 ALPN: Final = ["http/1.1", "h2"]  # members offer no protocol, gRPC clients only h2
 SEGMENT_VARIABLE: Final = "QUORATE_WAL_SEGMENT_BYTES"  # for tests on small disks
-TERMS_APART_MAX: Final = 1 << 20  # bounds the gap between two histories after --force-new-cluster
 REMOVED_GRACE_S: Final = 1.0  # etcd stops a removed member one second later
 
 
@@ -165,14 +164,16 @@ async def open_log(config: Config, client_context: Contexts, stop: asyncio.Event
         loop.call_soon_threadsafe(stand_in.begin, claim.cluster_id, claim.lost_id)
 
     hooks = Hooks(claim_sender(client_context), stop.is_set, on_wait)
+    in_force = without_spent_flag(config)
     try:
-        start = await asyncio.to_thread(bootstrap.start, config, fetch, segment_bytes, hooks)
+        start = await asyncio.to_thread(bootstrap.start, in_force, fetch, segment_bytes, hooks)
     except Stopped:
         return None
     finally:
         stand_in.end()
-    if config.force_new_cluster and not start.is_new:
+    if in_force.force_new_cluster and not start.is_new:
         force_new_cluster(start, random.randint(1, TERMS_APART_MAX))  # noqa: S311 - no secret
+    record_flag(config)
     return start
 
 
