@@ -11,6 +11,7 @@ from quorate.ctl.files.certificates import cert
 from quorate.ctl.files.continuous import restore_command
 from quorate.ctl.files.export import export
 from quorate.ctl.files.offline import defrag, migrate
+from quorate.ctl.files.recovery import recover
 from quorate.ctl.importer.command import import_command
 from quorate.node.settings.cobra import help_of
 
@@ -29,6 +30,7 @@ def help_command(words: tuple[str, ...]) -> None:
 
 for command in (cert, offline_completion, defrag, export, hashkv, import_command, migrate, snapshot, tables, version):
     main.add_command(command)
+main.add_command(recover)
 main.add_command(restore_command)
 
 if __name__ == "__main__":

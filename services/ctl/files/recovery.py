@@ -1,0 +1,122 @@
+"""`quorateutl recover`: compares the survivors of a cluster without a majority, and lets the newest continue alone."""
+
+from __future__ import annotations
+
+import logging
+import os
+import random
+import shlex
+import socket
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+import click
+
+from quorate.ctl.commands import FileCommand
+from quorate.ctl.output.visible import sentence
+from quorate.node.launcher import ownership
+from quorate.node.settings.config import Config
+
+if TYPE_CHECKING:
+    from quorate.consensus.start.new_cluster import Survivor
+
+CONNECT_S: Final = 2.0
+
+
+@click.command(cls=FileCommand, name="recover", short_help="Bring back a cluster that lost its majority.")
+@click.argument("data_dirs", nargs=-1, required=True, metavar="DATA_DIR...")
+@click.option("--wal-dir", "wal_dirs", multiple=True, help="The members' --wal-dir, once for each DATA_DIR.")
+@click.option("--keep", default="", metavar="NAME", help="Remove all other members from the data of this survivor.")
+def recover(data_dirs: tuple[str, ...], wal_dirs: tuple[str, ...], keep: str) -> None:
+    """Compare the logs of stopped members and name the newest. With --keep, that member continues alone."""
+    from quorate.consensus.log.segments import DirectoryInUse  # consensus is slow to import
+    from quorate.consensus.log.wal import NoSpace
+    from quorate.consensus.log.wal_format import DamagedLog
+    from quorate.node.process.lifecycle import OperatorError
+
+    if wal_dirs and len(wal_dirs) != len(data_dirs):
+        raise click.ClickException("give --wal-dir once for each data directory, in the same order")
+    pairs = zip(data_dirs, wal_dirs or [""] * len(data_dirs), strict=True)
+    configs = [Config(data_dir=data_dir, wal_dir=wal_dir) for data_dir, wal_dir in dict.fromkeys(pairs)]
+    try:
+        with ExitStack() as locks:
+            found = [(config, _inspect(config, locks)) for config in configs]
+            if len({survivor.membership.cluster_id for _, survivor in found}) > 1:
+                raise click.ClickException("these directories belong to different clusters: give those of one")
+            found.sort(key=lambda pair: pair[1].position, reverse=True)
+            for config, survivor in found:
+                term, index = survivor.position
+                _echo(f"{_name(survivor)}: term {term}, index {index}, in {config.data_dir}")
+            if keep:
+                _keep(keep, found)
+            else:
+                _advise(*found[0])
+    except ownership.InUse as error:
+        raise click.ClickException(f"{error}: stop all survivors first") from error
+    except (DamagedLog, DirectoryInUse, NoSpace, OperatorError, OSError) as error:
+        raise click.ClickException(str(error)) from error
+
+
+def _inspect(config: Config, locks: ExitStack) -> Survivor:
+    from quorate.consensus.log.wal import Wal
+    from quorate.consensus.start.new_cluster import inspect
+
+    if not Wal.exists(config.wal_path):
+        raise click.ClickException(f"there is no log in {config.wal_path}: give a member's --data-dir and --wal-dir")
+    if (owner := config.wal_path.stat().st_uid) != os.geteuid():  # the member could not open new files
+        raise click.ClickException(f"{config.wal_path} belongs to the user {owner}: run this command as that user")
+    locks.enter_context(ownership.acquire(config, create=False))
+    return inspect(config.wal_path)
+
+
+def _advise(config: Config, newest: Survivor) -> None:
+    words = ["quorateutl", "recover", config.data_dir, *(["--wal-dir", config.wal_dir] if config.wal_dir else [])]
+    _echo("Nothing was changed. The newest survivor has the highest term, and then the highest index.")
+    _echo(f"Unless a survivor on another machine is newer, continue with {_name(newest)}:")
+    _echo(f"  {shlex.join([*words, f'--keep={_name(newest)}'])}")
+
+
+def _keep(name: str, found: Sequence[tuple[Config, Survivor]]) -> None:
+    from quorate.consensus.log.wal import SEGMENT_BYTES
+    from quorate.consensus.start import bootstrap, new_cluster
+
+    config, kept = next((pair for pair in found if name in (_name(pair[1]), f"{pair[1].member_id:x}")), found[0])
+    if name not in (_name(kept), f"{kept.member_id:x}"):
+        raise click.ClickException(f"--keep {name} names none of these survivors")
+    if kept.position < found[0][1].position:
+        raise click.ClickException(f"{_name(found[0][1])} is newer than {name}: keep that one, or writes may be lost")
+    others = [member for member in kept.membership.ordered() if member.id != kept.member_id]
+    for member in others:
+        if url := next(filter(_is_listening, member.peer_urls), ""):
+            raise click.ClickException(f"the member {member.name or f'{member.id:x}'} runs at {url}: stop it first")
+    logging.getLogger("quorate").addHandler(logging.NullHandler())  # the lines below replace those of a node's log
+    start = bootstrap.restart(replace(config, force_new_cluster=True), SEGMENT_BYTES)
+    try:
+        new_cluster.force_new_cluster(start, random.randint(1, new_cluster.TERMS_APART_MAX))  # noqa: S311 - no secret
+    finally:
+        start.wal.close()
+    for member in others:
+        _echo(f"Removed the member {member.name or f'{member.id:x}'}.")
+    url = next(iter(kept.membership.members[kept.member_id].client_urls), "URL")
+    _echo(f"{_name(kept)} is the only member now. Start it as usual.")
+    _echo("Then start each other member with an empty data directory and this flag:")
+    _echo(f"  {shlex.quote(f'--join={url}')}")
+
+
+def _is_listening(url: str) -> bool:
+    parts = urlsplit(url)
+    with suppress(OSError), socket.create_connection((parts.hostname, parts.port or 0), CONNECT_S):
+        return True
+    return False
+
+
+def _name(survivor: Survivor) -> str:
+    member = survivor.membership.members.get(survivor.member_id)
+    return member.name if member and member.name else f"{survivor.member_id:x}"
+
+
+def _echo(text: str) -> None:
+    click.echo(sentence(text))
