@@ -43,6 +43,7 @@ SECTIONS: Final = {  # heading of the help -> command -> (module:attribute, one 
         "alarm": ("quorate.ctl.admin.alarm:alarm", "Alarm related commands"),
         "backup": ("quorate.ctl.admin.backup:backup", "Lists, makes and verifies continuous backups"),
         "defrag": ("quorate.ctl.admin.maintenance:defrag", "Gives free space of the members' databases back"),
+        "doctor": ("quorate.ctl.admin.doctor:doctor", "Finds the faults of a cluster and names the next command"),
         "downgrade": ("quorate.ctl.admin.maintenance:downgrade", "Prepares the cluster for an older version"),
         "endpoint": ("quorate.ctl.admin.endpoint:endpoint", "Endpoint related commands"),
         "member": ("quorate.ctl.admin.member:member", "Membership related commands"),

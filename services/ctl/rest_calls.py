@@ -9,6 +9,8 @@ import http.client
 import json
 import socket
 import ssl
+from contextlib import closing
+from email.utils import parsedate_to_datetime
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
@@ -68,6 +70,16 @@ class Rest:
             except (OSError, http.client.HTTPException) as error:
                 failed = error
         raise Failure(f"no endpoint answers: {failed}", BAD_CONNECTION)
+
+    def metrics(self, endpoint: str) -> tuple[str, float | None]:
+        """The text of /metrics and the Unix time of its Date header; empty and None if the request fails."""
+        try:
+            with closing(self._connection(endpoint)) as connection:
+                connection.request("GET", "/metrics")
+                answer = connection.getresponse()
+                return answer.read().decode(), parsedate_to_datetime(answer.headers.get("Date", "")).timestamp()
+        except (OSError, ValueError, http.client.HTTPException):
+            return "", None
 
     def _read(self, endpoint: str, method: str, path: str, body: Any, accept: str) -> bytes:
         connection = self._connection(endpoint)
