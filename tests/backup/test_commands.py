@@ -76,7 +76,7 @@ def test_a_refusal_is_a_sentence_and_creates_nothing(world, node):
         (world.directory / "empty", [], "there is no backup"),
         (world.place / "v1", [], f"name {world.place} itself"),
         (world.files()[0].parent, [], f"name {world.place} itself"),
-        (world.files("full.db")[0], [], "use `quorateutl snapshot restore`"),
+        (world.files("full.db")[0], [], "with `quorateutl snapshot restore`"),
         ("https://example.com/x", [], "is no kind of target"),
     ]
     for place, words, sentence in refusals:

@@ -25,6 +25,7 @@ from quorate.ctl.files.replay import Mismatch, Reached
 from quorate.node import times
 from quorate.node.backups import address_of, check_packages
 from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings.advice import RESTORE_BACKUP
 from quorate.storage.db.schema import DamagedDatabase
 
 FAULTS_SHOWN: Final = 5
@@ -160,7 +161,7 @@ def _archive(place: str, key_file: str) -> Archive:
         raise BadArguments(str(error)) from error
     if isinstance(address, Path):
         if address.is_file():
-            raise BadArguments(f"{place} is a file: use `quorateutl snapshot restore`")
+            raise BadArguments(f"{place} is a file, not a continuous backup: {RESTORE_BACKUP}")
         if ROOT not in [path.name for path in address.iterdir()]:
             for inner in [address, *address.parents][:3]:
                 if inner.name == ROOT:
