@@ -162,7 +162,7 @@ $(INSTALLED): pyproject.toml constraints.txt | $(VENV)/bin/python
 	@echo "$(CURDIR)" > $@
 
 $(DEVELOPED): pyproject.toml $(INSTALLED) | $(LINK)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --constraint constraints.txt --editable '.[dev]'
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --constraint constraints.txt --no-compile --editable '.[dev]'
 	@touch $@
 
 $(LINK):

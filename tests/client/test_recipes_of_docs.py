@@ -118,6 +118,7 @@ def test_an_instance_stays_registered_without_the_library(members: Troubled, pro
         view.wait_until(lambda view: "7" not in view, 90)
 
 
+@pytest.mark.thorough
 def test_a_scheduler_runs_on_one_replica_at_a_time(members: Troubled, programs: Path) -> None:
     store = programs / "runs.db"
 

@@ -151,6 +151,7 @@ def test_root_edits_passwords_roles_and_permissions(browser: Browser, cluster: C
     visitor.close()
 
 
+@pytest.mark.thorough
 def test_the_console_works_below_the_path_prefix_of_nginx(browser: Browser, cluster: Cluster, tmp_path: Path) -> None:
     if shutil.which("nginx") is None:
         pytest.skip("no nginx on PATH: apt-get install nginx")
@@ -199,6 +200,7 @@ def test_an_open_v2_is_reported_until_its_guests_are_restricted(cluster: Cluster
     assert not is_reported()
 
 
+@pytest.mark.thorough
 def test_the_cluster_page_works_without_a_majority(browser: Browser, cluster: Cluster) -> None:
     """The last test of this cluster."""
     base, (_, second, third) = address(cluster), cluster.nodes

@@ -33,8 +33,8 @@ SCREENS = {
 @pytest.mark.parametrize(
     ("language", "colours", "width"),
     [
-        ("en", "light", 1280),
         ("zh", "dark", 390),
+        pytest.param("en", "light", 1280, marks=pytest.mark.thorough),
         pytest.param("en", "dark", 1280, marks=pytest.mark.thorough),
         pytest.param("en", "light", 390, marks=pytest.mark.thorough),
     ],
@@ -83,6 +83,7 @@ def test_the_console_is_small() -> None:
     assert sum(len(gzip.compress(path.read_bytes())) for path in files if path.name not in ON_DEMAND) < SIZE_MAX
 
 
+@pytest.mark.thorough
 def test_pictures_of_the_manual(browser: Browser, base: str, tmp_path: Path) -> None:
     """Three screens for docs/console.md. Written there if they are missing."""
     put(base, b"/registry/deployments/shop/web", deployment(2), deployment(3), deployment(9))

@@ -101,6 +101,7 @@ def _token(node: Node) -> str:
         return token
 
 
+@pytest.mark.thorough
 def test_a_user_by_certificate_needs_no_sign_in(browser: Browser, tmp_path: Path) -> None:
     authority = Authority(tmp_path, "console")
     certificate, key, _ = authority.files("server", Subject("server", ("127.0.0.1",)), Purpose.SERVER)

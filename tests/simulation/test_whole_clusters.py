@@ -93,7 +93,7 @@ def test_a_member_that_is_added_late_gets_a_machine() -> None:
     assert "" == outcome.violation
 
 
-@pytest.mark.parametrize("seed", [5, 8])  # the database and the whole machine; the log
+@pytest.mark.parametrize("seed", [pytest.param(5, marks=pytest.mark.thorough), 8])  # database and machine; the log
 def test_a_member_with_an_old_disk_gets_all_data_again(seed: int) -> None:
     outcome = run(draw(seed, kinds=("lost past",), length=12 * SECOND).without(nodes=3))
     assert "" == outcome.violation

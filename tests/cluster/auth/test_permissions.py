@@ -238,7 +238,7 @@ def test_every_stream_needs_its_documented_permission(guarded: Guarded, way: Way
     "service",
     [
         "storage",
-        "api",
+        pytest.param("api", marks=pytest.mark.thorough),
         pytest.param("consensus", marks=pytest.mark.thorough),
         pytest.param("watch", marks=pytest.mark.thorough),
     ],

@@ -87,7 +87,10 @@ def get_or_none(node: Node) -> bytes | None:
     return None
 
 
-@pytest.mark.parametrize("trouble", [killed, standing, cut_off])
+@pytest.mark.parametrize(
+    "trouble",
+    [cut_off, pytest.param(killed, marks=pytest.mark.thorough), pytest.param(standing, marks=pytest.mark.thorough)],
+)
 def test_a_lease_renewed_at_intervals_survives_an_election(
     trouble: Callable[[Cluster], AbstractContextManager[Node]],
 ) -> None:

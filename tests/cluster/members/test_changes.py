@@ -32,6 +32,7 @@ def others(cluster: Cluster, node: Node) -> list[Node]:
     return [other for other in cluster.nodes if other is not node]
 
 
+@pytest.mark.thorough
 def test_a_cluster_grows_to_five_and_shrinks_to_one() -> None:
     with quorate_cluster(1) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "of one member")

@@ -147,6 +147,7 @@ def killed_at(node: Node, place: Place) -> None:
     node.wait_ready()
 
 
+@pytest.mark.thorough
 @needs_strace
 def test_a_follower_killed_at_any_point_of_a_transfer_gets_its_image() -> None:
     product = servers.quorate()
