@@ -3,9 +3,11 @@
 import os
 import shutil
 import subprocess
+from random import Random
 
 import pytest
 
+from harness import seeds
 from harness.deadlines import wait_until
 from quorate.backup import s3
 from quorate.node.backups import Bucket
@@ -17,6 +19,10 @@ from tests.cluster.operations.test_continuous_backup import ctl, hash_of, lose, 
 pytestmark = pytest.mark.thorough
 
 KEY, SECRET = "tester", "secret-of-the-test"
+
+
+def noise(size):
+    return Random(seeds.fixed(size)).randbytes(size)
 
 
 class Server:
@@ -63,7 +69,7 @@ def test_a_bucket_behaves_as_a_directory(server, monkeypatch):
     monkeypatch.setattr(s3, "PART_BYTES", 5 << 20)
     monkeypatch.setattr(s3, "DELETIONS_MAX", 2)
     target = s3.S3(Bucket("bucket", "some place/"))
-    contents = {"a/small": b"x", "a/parts": os.urandom(11 << 20), "a/whole parts": bytes(10 << 20), "a/b/inner": b"y"}
+    contents = {"a/small": b"x", "a/parts": noise(11 << 20), "a/whole parts": bytes(10 << 20), "a/b/inner": b"y"}
     for name, content in contents.items():
         with target.writing(name) as write:
             for start in range(0, len(content), 1 << 20):
@@ -98,7 +104,7 @@ def test_an_encrypted_backup_outlasts_a_failure_of_the_server_and_is_restored(se
         wait_until(lambda: state(node).verified_at, "a backup and its verification")
         server.stop()
         for number in range(20):
-            revision = client.put(f"k{number}", os.urandom(1 << 20)).header.revision
+            revision = client.put(f"k{number}", noise(1 << 20)).header.revision
         wait_until(lambda: "could not connect" in page(node, "/v1/status").lower(), "a finding")
         server.start()
         wait_until(lambda: state(node).revision == revision, "the backup catches up")
