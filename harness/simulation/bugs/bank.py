@@ -141,20 +141,20 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         log.forwarded_entries_are_proposed_again,
         "jetcd's class",
-        5,
+        4,
         ("leader transfer", "campaign", "stop the leader's storage"),
         nodes=3,
     ),
     Bug(
         log.lost_entries_are_not_recognised_in_the_next_leaders_log,
         "jetcd's class",
-        2,
+        8,
         (*ELECTIONS, "stop the leader's storage"),  # a write is repeated only while its answer is outstanding
         nodes=3,
         is_quick=True,
     ),
     Bug(log.the_stream_to_storage_ignores_its_restart, "here", 0, ("kill storage",), is_quick=True),
-    Bug(log.the_log_is_dropped_before_the_database_is_durable, "here", 9, POWER, nodes=1, is_quick=True),
+    Bug(log.the_log_is_dropped_before_the_database_is_durable, "here", 3, POWER, nodes=1, is_quick=True),
     Bug(
         log.an_image_claims_a_newer_index,
         "etcd #20271's class",
@@ -247,7 +247,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         sick.a_lost_end_of_the_log_is_ignored,
         "clipped commits",
-        8,
+        5,
         ("lost past",),
         ("keys",),
         nodes=3,
@@ -326,13 +326,13 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         rights.a_caller_keeps_its_first_rights,
         "etcd #14571's class",
-        4,
+        2,
         LATE,
         nodes=3,
         users="jwt",
         is_quick=True,
     ),
-    Bug(rights.cached_rights_outlive_a_change, "stale caches", 1, LATE, nodes=3, users="simple"),
+    Bug(rights.cached_rights_outlive_a_change, "stale caches", 0, LATE, nodes=3, users="simple"),
     Bug(rights.compiled_rights_are_never_dropped, "stale caches", 0, users="simple"),
     Bug(rights.nested_operations_are_not_checked, "CVE-2026-33343", 0, users="simple"),
     Bug(rights.a_permission_includes_its_range_end, "off by one", 0, users="simple"),
