@@ -34,7 +34,6 @@ REASON_BYTES_MAX: Final = 512  # of the response to a refused connection
 SILENCE_S_MAX: Final = 5  # until a new connection sends data
 LINGER_S: Final = 1.0
 RECEIVE_BYTES: Final = 256 * 1024
-RECORD_BYTES_MAX: Final = 16_384  # of TLS, which returns one record at a time
 RECEIVES_MAX: Final = 8  # receives from one connection in a row, so that the others are served too
 _RTT: Final = Struct("=I")
 _RTT_OFFSET: Final = 68  # tcpi_rtt in Linux' struct tcp_info, microseconds
@@ -333,7 +332,7 @@ class Stream:
                 return
             if messages:
                 self._on_messages(messages)
-            if len(data) < (RECORD_BYTES_MAX if self._is_encrypted else RECEIVE_BYTES):
-                return  # OpenSSL does not read ahead of a record, so the socket reports the next one
+            if len(data) < RECEIVE_BYTES and not self._is_encrypted:
+                return
         if self._is_encrypted:  # TLS may hold more decrypted data, which the socket does not report
             self._loop.call_soon(self._receive)
