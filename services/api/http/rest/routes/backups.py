@@ -57,7 +57,7 @@ class BackupHistory(Model):
 
 
 class Backups(Model):
-    """What can be restored."""
+    """The periods that can be restored."""
 
     target: str = Field(description="The value of `--backup-to`.")
     history: str | None = Field(default=None, description="The history of this cluster, once it has one.")
