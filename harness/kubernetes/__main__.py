@@ -31,6 +31,7 @@ WITHIN_S: Final = 300.0
 REPLICAS: Final = 20
 LOADERS: Final = 8  # clients that write the large objects
 STEADY_S_MIN: Final = 10.0
+COMPARED_S_MAX: Final = 330.0  # includes one of the API server's compactions
 MOVE: Final = "Moving a kubeadm cluster, and back"
 RESTORE: Final = "Restoring under a running control plane"
 
@@ -173,6 +174,8 @@ def play(scenario: Scenario, megabytes: int, minutes: float) -> None:
     scenario.check("after steady writes")
     scenario.move(scenario.etcd)
     scenario.check("moved back to etcd")
+    scenario.write_steadily(until=time.monotonic() + min(minutes * 60, COMPARED_S_MAX))
+    scenario.check("after steady writes on etcd")
 
 
 def main() -> None:
