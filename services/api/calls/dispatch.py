@@ -7,18 +7,21 @@ of `v3rpc`. A method without a route is answered with UNIMPLEMENTED, as by gRPC.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from quorate.api.calls import faults
 from quorate.api.calls.counters import REQUESTS, Requests, Tally
-from quorate.api.calls.identities import Callers
-from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata, StreamDone
+from quorate.api.calls.identities import Callers, user_of
+from quorate.api.calls.limiter import OVER_LIMIT, PROBES, Allowance, Limiter
+from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata, StreamDone, watchers_of
 from quorate.api.calls.ring import Ring
 from quorate.api.http2.messages import PREFIX_BYTES, prefix
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import NODE
+from quorate.wire.limits import Limits
 from quorate.wire.messages import Role
 
 REQUEST_OVERHEAD_BYTES: Final = 18  # overhead of etcd's log entry for a request of the largest size
@@ -34,9 +37,12 @@ class Context:
     """The metadata of a call. All calls with the same headers share one object."""
 
     __slots__ = (
+        "certified",
         "common_name",
         "epoch",
+        "free_epoch",
         "identity",
+        "is_limited",
         "is_plain",
         "metadata",
         "names_caller",
@@ -45,8 +51,11 @@ class Context:
         "wants_leader",
     )
 
-    def __init__(self, metadata: Metadata, common_name: str = "") -> None:
+    def __init__(self, metadata: Metadata, common_name: str = "", is_limited: bool = False) -> None:
+        """`is_limited`: the limit of the user applies to each call. An HTTP request is admitted as a whole instead."""
         self.metadata = metadata
+        self.is_limited = is_limited
+        self.certified = common_name  # the user for limits, unless a token names one
         if isinstance(metadata, Certified):
             common_name = metadata.common_name
         if "grpcgateway-accept" in metadata:  # the certificate is that of a JSON gateway, not of its client, as in etcd
@@ -58,9 +67,10 @@ class Context:
         self.requests = REQUESTS.of(version if _is_text(version) else "")
         token = metadata.get("token")
         self.token = token if token is not None else metadata.get("authorization")
-        self.names_caller = self.token is not None or bool(common_name)
+        self.names_caller = self.token is not None or bool(common_name or self.certified)
         self.identity = b""  # see `callers`: valid while `epoch` is
         self.epoch = -1
+        self.free_epoch = -1  # the epoch in which the caller is identified and has no limit
 
 
 NO_CONTEXT: Final = Context({})
@@ -92,6 +102,7 @@ class Route(NamedTuple):
     start: Unary
     serves_learner: bool = False  # a learner answers it, or `start` decides
     is_open: bool = False  # the caller is not identified: a bad token is ignored
+    is_probe: Callable[[bytes], bool] | None = None  # whether a request is a health check, which no limit refuses
 
 
 class StreamRoute(NamedTuple):
@@ -129,9 +140,11 @@ class Calls:
         routes: Mapping[str, Route],
         streams: Mapping[str, StreamRoute],
         callers: Callers,
+        limiter: Limiter | None = None,
     ) -> None:
         self.callers = callers
-        self.routes = dict(routes)
+        self.limiter = limiter or Limiter(ring.now)
+        self.routes = {method: route._replace(is_probe=PROBES.get(method)) for method, route in routes.items()}
         self.streams = dict(streams)
         self.tallies = {method: Tally() for method in (*self.routes, *self.streams)}
         self._ring = ring
@@ -167,7 +180,7 @@ class Calls:
         try:
             if not context.is_plain or self._ring.is_learner:
                 self._admit(context, route.serves_learner)
-            if context.names_caller and context.epoch != self.callers.epoch and not route.is_open:
+            if context.names_caller and context.free_epoch != self.callers.epoch and not route.is_open:
                 return self._identify(route, body, context, done, expires_at)
             return route.start(body, context, done, expires_at)
         except Exception as reason:  # any fault here affects this call only
@@ -178,8 +191,8 @@ class Calls:
         self, route: Route, body: bytes, context: Context, done: Done, expires_at: float | None
     ) -> Cancel | None:
         """Start a unary call once its caller is identified. Raises CallFailed and DecodeError as routes do."""
-        if self.callers.recognize(context):
-            return route.start(body, context, done, expires_at)
+        if context.epoch == self.callers.epoch or self.callers.recognize(context):
+            return self._start_within_limit(route, body, context, done, expires_at)
         waiting = Deferred()
 
         def proceed(error: EtcdError | None) -> None:
@@ -189,12 +202,34 @@ class Calls:
                 done(error, b"")
                 return
             try:
-                waiting.start(lambda: route.start(body, context, done, expires_at))
+                waiting.start(lambda: self._start_within_limit(route, body, context, done, expires_at))
             except Exception as reason:  # as in `start`
                 done(faults.outcome(reason), b"")
 
         self.callers.look_up(context, proceed)
         return waiting.cancel
+
+    def _start_within_limit(
+        self, route: Route, body: bytes, context: Context, done: Done, expires_at: float | None
+    ) -> Cancel | None:
+        allowance = self._allowance_of(context)
+        if allowance is None:
+            context.free_epoch = context.epoch
+            return route.start(body, context, done, expires_at)
+        if (exceeded := allowance.admit(len(body))) and not (route.is_probe and route.is_probe(body)):
+            self.limiter.refused[exceeded] += 1
+            done(OVER_LIMIT, b"")
+            return None
+        return route.start(body, context, allowance.charging(done), expires_at)
+
+    def _allowance_of(self, context: Context) -> Allowance | None:
+        allowances = self.limiter.allowances
+        return allowances.get(user_of(context) or context.certified) if allowances and context.is_limited else None
+
+    def set_limits(self, limits: Limits) -> None:
+        """Enforce these limits from now on, also on open connections."""
+        self.limiter.replace(limits)
+        self.callers.epoch += 1
 
     def stream(
         self,
@@ -238,11 +273,25 @@ class Calls:
             self._admit(context, route.serves_learner)
             if context.wants_leader and self._is_cut_off(route):
                 raise CallFailed(errors.NO_LEADER)
+            if self.limiter.allowances and not route.is_lasting:
+                responses = self._download_within_limit(context, responses)
             if expires_at is None and not context.wants_leader:
                 return route.open(context, responses, done)
             return self._bound(route, context, responses, done, expires_at)
         except Exception as reason:  # as in `start`
             return _Refused(self._ring, faults.outcome(reason), done)
+
+    def _download_within_limit(self, context: Context, responses: Responses) -> Responses:
+        """Count a stream that ends by itself as one call. The first use of a token on this worker is not counted."""
+        with suppress(CallFailed):  # the route reports an invalid token
+            self.callers.recognize(context)
+        allowance = self._allowance_of(context)
+        if allowance is None:
+            return responses
+        if exceeded := allowance.admit(0):
+            self.limiter.refused[exceeded] += 1
+            raise CallFailed(OVER_LIMIT)
+        return _Charged(responses, allowance)
 
     def _bound(
         self, route: StreamRoute, context: Context, responses: Responses, done: StreamDone, expires_at: float | None
@@ -333,6 +382,22 @@ class _Single:
             self.send(messages[start:position])
 
 
+class _Charged:
+    """Counts responses against a limit."""
+
+    def __init__(self, responses: Responses, allowance: Allowance) -> None:
+        self._responses = responses
+        self._allowance = allowance
+
+    def send(self, message: bytes) -> None:
+        self._allowance.charge(len(message))
+        self._responses.send(message)
+
+    def send_framed(self, messages: bytes) -> None:
+        self._allowance.charge(len(messages))
+        self._responses.send_framed(messages)
+
+
 class _Bound:
     """A stream that a deadline or the loss of the leader may end."""
 
@@ -370,6 +435,10 @@ class _Bound:
 
     def resume(self) -> None:
         self._opened.resume()
+
+    @property
+    def watchers(self) -> int:
+        return watchers_of(self.stream)
 
     @property
     def _opened(self) -> CallStream:

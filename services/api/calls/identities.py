@@ -30,6 +30,7 @@ SESSIONS_MAX: Final = 65_536  # cached tokens; above this, storage is asked more
 REFRESHES: Final = 8  # per time to live of a simple token
 JWT_CHECK_S: Final = 1.0  # how long a JWT may be used after its expiry
 TOKEN_BYTES_MAX: Final = 16_384
+NAME_LETTERS_MAX: Final = 256  # of a user in the list of clients; more than a user with a limit has
 BEARER: Final = "Bearer "
 
 Then = Callable[[EtcdError | None], None]  # without an error, the context has its identity now
@@ -201,6 +202,11 @@ class Callers:
             self._ring.add(self._ring.local, Op.TOKEN, token.encode(), refreshed)
         except CallFailed:
             return  # the node is overloaded; the next eighth reports the token
+
+
+def user_of(claim: Claim) -> str:
+    """The user that `claim` was last identified as; empty if there is none."""
+    return Caller.unpack(claim.identity).name[:NAME_LETTERS_MAX] if len(claim.identity) > len(UNCHECKED) else ""
 
 
 def _has_simple_form(token: str) -> bool:

@@ -100,6 +100,11 @@ class Calls(UnaryCalls, StreamCalls, Protocol):
     """All calls that the front door can make."""
 
 
+def watchers_of(stream: CallStream | None) -> int:
+    """The number of watchers of a Watch call; 0 for other streams."""
+    return getattr(stream, "watchers", 0)
+
+
 def awaited() -> tuple[asyncio.Future[bytes], Done]:
     """Create a response future and the `done` that completes it. The future raises CallFailed and may be cancelled."""
     answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()

@@ -19,7 +19,9 @@ from typing import Final, Protocol, cast
 from quorate.api.calls import faults
 from quorate.api.calls.counters import Tally, Traffic
 from quorate.api.calls.dispatch import NO_CONTEXT, Context, Responses, Route, StreamRoute
-from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone, accepting_parts
+from quorate.api.calls.limiter import OVER_LIMIT
+from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone, accepting_parts, watchers_of
+from quorate.api.clients.lines import SETTLED_CALLS, Clients, Line, Meter
 from quorate.api.http.asgi import App
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
@@ -85,6 +87,7 @@ class GrpcServer:
         self.connections: set[GrpcConnection] = set()
         self.streams = 0  # streaming calls in progress on all connections
         self.traffic = Traffic()
+        self.clients = Clients()
         self.is_draining = False
         self._due: list[GrpcConnection] = []  # connections with output to write at the end of this turn of the loop
 
@@ -164,6 +167,8 @@ class GrpcStream:
 class GrpcConnection(asyncio.Protocol):
     """The asyncio end of one engine."""
 
+    _meter: Meter  # from `connection_made` on
+
     def __init__(self, server: GrpcServer, offer: Offer, common_name: str = "") -> None:
         """`common_name` comes from the client's verified certificate. Calls without a token run under this name."""
         self._server = server
@@ -187,6 +192,7 @@ class GrpcConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         accepted = cast(asyncio.Transport, transport)  # uvloop's transport has the same methods, but not the type
         self._transport = accepted
+        self._meter = Meter(self._server.clients, accepted, self._common_name, partial(_watchers, self._streams))
         accepted.set_write_buffer_limits(high=WRITE_BUFFER_BYTES)
         self._server.connections.add(self)
         if self._server.is_draining:
@@ -194,7 +200,9 @@ class GrpcConnection(asyncio.Protocol):
         self._flush_soon()
 
     def data_received(self, data: bytes) -> None:
-        self._traffic.received_bytes += len(data)
+        size = len(data)
+        self._traffic.received_bytes += size
+        self._meter.received_bytes += size
         now = self._loop.time()
         engine = self.engine
         events = engine.receive(data, now)
@@ -220,6 +228,7 @@ class GrpcConnection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.connections.discard(self)
+        self._meter.close(self._loop.time())
         self._transport = None
         self._held.clear()
         self._calls_bytes = 0
@@ -242,6 +251,7 @@ class GrpcConnection(asyncio.Protocol):
         if self.engine.closed:  # the client does not even read the GOAWAY
             self.abort()
             return
+        self._meter.settle(now)
         self.engine.tick(now)
         if self.engine.sender.has_output or self.engine.closed:
             self._flush_soon()
@@ -266,9 +276,15 @@ class GrpcConnection(asyncio.Protocol):
         calls = self._calls
         if not calls.has_joined and self._offer.needs_join:
             events = self._refuse_calls(events)
+        meter = self._meter
+        if meter.calls >= SETTLED_CALLS:
+            meter.settle(now)
+        meter.calls += len(events)
+        meter.events = events
         for event in events:
             kind, stream_id, head, message = event
             if kind != CALL:
+                meter.calls -= kind != MESSAGE or head.is_plain
                 self._on_stream_event(event)
                 continue
             known = head.kept.context
@@ -344,7 +360,8 @@ class GrpcConnection(asyncio.Protocol):
         expires_at = None if head.timeout_s is None else self._loop.time() + head.timeout_s
         stream = self._streams[stream_id] = GrpcStream(self, stream_id, self._calls.tallies[method], route.is_lasting)
         stream.tally.started += 1
-        stream.call = self._calls.open(route, _context_of(head, self._common_name), stream, stream.finish, expires_at)
+        context = self._meter.context = _context_of(head, self._common_name)
+        stream.call = self._calls.open(route, context, stream, stream.finish, expires_at)
 
     def _on_plain_event(self, event: Event) -> None:
         """Handle an event of a request other than gRPC."""
@@ -373,7 +390,7 @@ class GrpcConnection(asyncio.Protocol):
                 "root_path": "",
                 "client": _address(transport.get_extra_info("peername")),
                 "server": _address(transport.get_extra_info("sockname")),
-                "state": {"common_name": self._common_name},
+                "state": {"common_name": self._common_name, "line": Line(transport)},
             }
             self._plain = PlainRequests(self.engine, self._offer.app, scope, self._flush_soon, self._end_plain)
         return self._plain
@@ -433,6 +450,7 @@ class GrpcConnection(asyncio.Protocol):
             self._flush_soon()
 
     def _fail(self, stream_id: int, error: EtcdError) -> None:
+        self._meter.refused += error is OVER_LIMIT
         self.engine.sender.finish(stream_id, error.code, error.text)
 
     def _hold(self, events: list[Event]) -> None:
@@ -467,7 +485,9 @@ class GrpcConnection(asyncio.Protocol):
             return
         data = engine.sender.output()
         if data:
-            self._traffic.sent_bytes += len(data)
+            size = len(data)
+            self._traffic.sent_bytes += size
+            self._meter.sent_bytes += size
             transport.write(data)
         if engine.is_settled and not self._held:
             return
@@ -494,6 +514,10 @@ def _address(found: object) -> tuple[str, int] | None:
     return (str(found[0]), int(found[1])) if isinstance(found, tuple) else None
 
 
+def _watchers(streams: Mapping[int, GrpcStream]) -> int:
+    return sum(watchers_of(stream.call) for stream in streams.values())
+
+
 def _cost(event: Event) -> int:
     """Approximate memory of a waiting event, in bytes."""
     return len(event[3]) + EVENT_BYTES
@@ -505,4 +529,4 @@ def _context_of(head: RequestHead, common_name: str) -> Context:
     metadata = {  # the first of several values of one name counts
         name.decode(): value.decode("utf-8", "surrogateescape") for name, value in reversed(head.metadata)
     }
-    return Context(metadata, common_name)
+    return Context(metadata, common_name, is_limited=True)

@@ -10,8 +10,9 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorate.api.calls.dispatch import Context, Route
+from quorate.api.calls.limiter import lists_alarms
 from quorate.api.calls.protocols import Cancel, Done
-from quorate.proto.rpc_pb2 import AlarmRequest, RangeRequest
+from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 
@@ -27,13 +28,9 @@ def _is_health_check(body: bytes) -> bool:
     return request.key == HEALTH_KEY and not request.range_end
 
 
-def _lists_alarms(body: bytes) -> bool:
-    return AlarmRequest.FromString(body).action == AlarmRequest.GET
-
-
 ANSWERED: Final[Mapping[str, Callable[[bytes], bool]]] = {
     "/etcdserverpb.Maintenance/Status": _any,
-    "/etcdserverpb.Maintenance/Alarm": _lists_alarms,
+    "/etcdserverpb.Maintenance/Alarm": lists_alarms,
     "/etcdserverpb.Cluster/MemberList": _any,
     "/etcdserverpb.Auth/Authenticate": _any,
     "/etcdserverpb.KV/Range": _is_health_check,

@@ -119,6 +119,10 @@ class _Call:
         self._stream = service.stream(context, self)
         self._next_tick = self._ring.at(self._ring.now() + service.progress_in(), self._tick)
 
+    @property
+    def watchers(self) -> int:
+        return 0 if self._is_over else self._stream.census().watchers
+
     # --- the caller ------------------------------------------------------------------------------------------
 
     def send(self, body: bytes) -> None:
