@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import random
 import shutil
@@ -12,7 +13,6 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from itertools import chain
 from pathlib import Path
 from typing import Final, TypeGuard
 
@@ -73,6 +73,15 @@ class Member(Node):
         self.began = time.monotonic()
         super().start()
 
+    def flag(self, name: str) -> str:
+        """The value of a flag."""
+        return self.flags[self.flags.index(name) + 1]
+
+    def set_flag(self, name: str, value: str) -> None:
+        """Give a flag this value from the next start on."""
+        at = self.flags.index(name) if name in self.flags else len(self.flags)
+        self.flags = (*self.flags[:at], name, value, *self.flags[at + 2 :])
+
     @contextmanager
     def in_trouble(self, why: str) -> Iterator[None]:
         """Expect no service of this member during the block."""
@@ -127,6 +136,17 @@ class ChaosCluster:
     def election_s(self) -> float:
         ticks = self.knobs["ticks"]
         return int(ticks[-1]) / 1000 if ticks else 1.0
+
+    def peer_url(self, node: Member) -> str:
+        """A member listens on its own peer port, and is known by the port of its proxy."""
+        return f"http://{HOST}:{self.network.ports[self.nodes.index(node)]}"
+
+    def announce(self) -> None:
+        """Put the present names and addresses of the members into the flags of all nodes."""
+        pairs = ",".join(f"{node.flag('--name')}={self.peer_url(node)}" for node in self.nodes)
+        for node in self.nodes:
+            node.set_flag("--initial-advertise-peer-urls", self.peer_url(node))
+            node.set_flag("--initial-cluster", pairs)
 
     def note(self, text: str) -> None:
         self.notes.append(f"{time.monotonic() - self.began:7.2f} {text}")
@@ -216,7 +236,9 @@ class ChaosCluster:
             return
         line = last_line(node)
         text = f"{node.name} ended with status {process.returncode}: {line}"
-        if starts.refused(node.began, line) and not node.stopped_by:
+        # Under libfaketime, `time.sleep` fails with EINVAL. A new member sleeps while it waits for the others.
+        has_slept = line.endswith(os.strerror(errno.EINVAL)) and "FAKETIME" in node.product.environment
+        if not has_slept and starts.refused(node.began, line) and not node.stopped_by:
             self.finding(text)
         else:
             self.note(text)
@@ -271,17 +293,6 @@ def _with_segments(product: servers.Product, seed: int) -> servers.Product:
     return replace(product, environment={**product.environment, "QUORATE_WAL_SEGMENT_BYTES": str(segment_bytes)})
 
 
-def _set_flags(members: list[Member], proxies: list[int], flags: tuple[str, ...]) -> None:
-    """Each member listens on its own peer port, and is known by the port of its proxy."""
-    urls = {member.name: f"http://{HOST}:{proxy}" for member, proxy in zip(members, proxies, strict=True)}
-    for member in members:
-        own = member.own_flags(members)
-        values = dict(zip(own[::2], own[1::2], strict=True))
-        values["--initial-advertise-peer-urls"] = urls[member.name]
-        values["--initial-cluster"] = ",".join(f"{name}={url}" for name, url in urls.items())
-        member.flags = (*chain.from_iterable(values.items()), "--log-level", "info", *flags)
-
-
 @asynccontextmanager
 async def chaos_cluster(
     seed: int,
@@ -306,10 +317,12 @@ async def chaos_cluster(
     first = today if product is None else _with_segments(product, seed)
     members = [Member(first, f"m{number}", directory) for number in range(size)]
     await network.open([member.peer_port for member in members])
-    _set_flags(members, network.ports, flags)
+    for member in members:
+        member.flags = (*member.own_flags(members), "--log-level", "info", *flags)
     root = User("root")
     callers = {member.name: AsyncCaller(member.endpoint, root) for member in members}
     cluster = ChaosCluster(seed, directory, members, network, callers, knobs, today, users)
+    cluster.announce()
     try:
         for member in members:
             if disks and not why_no_disks():

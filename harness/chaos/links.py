@@ -159,6 +159,11 @@ class Incoming(Pipe):
         self._target = target
         self._head: bytearray | None = bytearray()
 
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        if transport.get_extra_info("sockname")[1] != self._network.ports[self._target]:  # the node has moved
+            self.reset()
+
     def data_received(self, data: bytes) -> None:
         if self._head is None:
             super().data_received(data)
@@ -201,12 +206,20 @@ class Network:
 
     async def open(self, targets: Iterable[int]) -> None:
         """Listen in front of each of these peer ports."""
-        loop = asyncio.get_running_loop()
         for number, target in enumerate(targets):
-            server = await loop.create_server(partial(Incoming, self, number), HOST, 0)
+            server = await self._listen(number)
             self.targets.append(target)
             self.ports.append(server.sockets[0].getsockname()[1])
             self._servers.append(server)
+
+    async def move(self, number: int) -> None:
+        """Give a node another address. The old port stays taken, so that no other program answers there."""
+        server = await self._listen(number)
+        self.ports[number] = server.sockets[0].getsockname()[1]
+        self._servers.append(server)
+
+    async def _listen(self, number: int) -> asyncio.Server:
+        return await asyncio.get_running_loop().create_server(partial(Incoming, self, number), HOST, 0)
 
     async def close(self) -> None:
         for server in self._servers:

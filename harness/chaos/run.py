@@ -18,7 +18,7 @@ from harness.chaos.clients.crowd import Crowd
 from harness.chaos.clients.watchers import joined
 from harness.chaos.clients.workload import Clients
 from harness.chaos.cluster import ChaosCluster, chaos_cluster
-from harness.chaos.faults import file_damage, load, machines, maintenance, network, processes, starts
+from harness.chaos.faults import file_damage, joining, load, machines, maintenance, network, processes, starts
 from harness.chaos.faults.registry import FAULTS, Fault, NotNow
 from harness.chaos.links import Rule
 from harness.chaos.plan import Planned, draw
@@ -29,7 +29,7 @@ from harness.nodes.servers import Product
 from quorate.proto import rpc_pb2
 
 # Importing these modules registers their faults.
-KINDS: Final = (file_damage, load, machines, network, maintenance, processes, starts)
+KINDS: Final = (file_damage, joining, load, machines, network, maintenance, processes, starts)
 POLL_S: Final = 0.05
 LOOK_AGAIN_S: Final = 1.0
 CONVERGES_WITHIN_S: Final = 90.0

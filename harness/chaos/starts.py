@@ -85,5 +85,6 @@ def _lists_members(port: int) -> bool:
 PASSING: Final[Mapping[str, Callable[[Situation], Awaitable[bool]]]] = {
     "No space left on device": _has_no_room,
     "cannot fetch cluster info from peer urls": _reaches_nobody,
+    "no member answers on its peer port": _reaches_nobody,
     "error validating peerURLs": _misses_somebody,  # the members that answer have not heard of this one yet
 }

@@ -34,15 +34,15 @@ def _no_disks(cluster: ChaosCluster) -> str:
 
 @fault("power failure of all nodes", _no_disks, weight=2)
 async def power_failure(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    await _lose_power(cluster, list(cluster.nodes), seconds if dice.random() < 0.3 else 0.0)
+    await lose_power(cluster, list(cluster.nodes), seconds if dice.random() < 0.3 else 0.0)
 
 
 @fault("power failure of a node", _no_disks)
 async def power_failure_of_one(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    await _lose_power(cluster, [anyone_free(cluster, dice)], seconds)
+    await lose_power(cluster, [anyone_free(cluster, dice)], seconds)
 
 
-async def _lose_power(cluster: ChaosCluster, nodes: list[Member], seconds: float) -> None:
+async def lose_power(cluster: ChaosCluster, nodes: list[Member], seconds: float) -> None:
     async with AsyncExitStack() as stack:
         for node in nodes:
             await stack.enter_async_context(node.busy)

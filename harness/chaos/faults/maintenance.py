@@ -96,41 +96,53 @@ async def replace_member(cluster: ChaosCluster, dice: random.Random, seconds: fl
 
 async def _replace(cluster: ChaosCluster, dice: random.Random, node: Member) -> None:
     others = [other for other in cluster.nodes if other is not node]
-    data, url = node.data_dir, f"http://127.0.0.1:{cluster.network.ports[cluster.nodes.index(node)]}"
     async with node.busy:
-        old = next((member.ID for member in await cluster.members(others) or () if list(member.peerURLs) == [url]), 0)
-        if not old:
+        old = await listed(cluster, node)
+        if old is None:
             raise NotNow
-        cluster.note(f"remove {node.name} ({old:x})")
-        request = rpc_pb2.MemberRemoveRequest(ID=old)
-        while not await _until_done(
-            cluster, others, "Cluster/MemberRemove", request
-        ):  # a request without an answer may have been carried out
-            listed = await cluster.members(others)
-            if listed is not None and old not in {member.ID for member in listed}:
-                break
-        await asyncio.to_thread(node.kill)
-        await asyncio.to_thread(shutil.rmtree, data, True)
-        if node.disk is not None:
-            await asyncio.to_thread(node.disk.sync)  # a power cut would bring the old member back
+        await remove(cluster, node, old.ID)
+        await wipe(node)
         learner = dice.random() < 0.5
-        added = await _add(cluster, others, url, learner)
+        added = await _add(cluster, others, cluster.peer_url(node), learner)
         cluster.network.know(added, cluster.nodes.index(node))
-        flags = node.flags
-        if "--initial-cluster-state" not in flags:
-            node.flags = (*flags, "--initial-cluster-state", "existing")
+        node.set_flag("--initial-cluster-state", "existing")
         node.start()
         cluster.note(f"{node.name} is new ({added:x}{', learner' if learner else ''})")
     if learner:
         await promote(cluster, node, added)
 
 
+async def listed(cluster: ChaosCluster, node: Member) -> rpc_pb2.Member | None:
+    """The member at the peer URL of the node; None if the others list none, or have no quorum."""
+    members = await cluster.members([other for other in cluster.nodes if other is not node])
+    return next((member for member in members or () if list(member.peerURLs) == [cluster.peer_url(node)]), None)
+
+
+async def remove(cluster: ChaosCluster, node: Member, member: int) -> None:
+    """Repeat the request until the member is removed. A request without an answer may have been carried out."""
+    others = [other for other in cluster.nodes if other is not node]
+    cluster.note(f"remove {node.name} ({member:x})")
+    while not await _until_done(cluster, others, "Cluster/MemberRemove", rpc_pb2.MemberRemoveRequest(ID=member)):
+        members = await cluster.members(others)
+        if members is not None and member not in {each.ID for each in members}:
+            return
+
+
+async def wipe(node: Member) -> None:
+    """Kill the node and delete its data. The caller holds its lock."""
+    await asyncio.to_thread(node.kill)
+    await asyncio.to_thread(node.remove_sockets)
+    await asyncio.to_thread(shutil.rmtree, node.data_dir, True)
+    if node.disk is not None:
+        await asyncio.to_thread(node.disk.sync)  # a power cut would bring the old member back
+
+
 async def promote(cluster: ChaosCluster, node: Member, member: int) -> None:
     others = [other for other in cluster.nodes if other is not node]
     request = rpc_pb2.MemberPromoteRequest(ID=member)
     while not await _until_done(cluster, others, "Cluster/MemberPromote", request):
-        listed = await cluster.members(others)
-        if listed is not None and member not in {each.ID for each in listed if each.isLearner}:
+        members = await cluster.members(others)
+        if members is not None and member not in {each.ID for each in members if each.isLearner}:
             return  # it votes already, or it was removed
 
 
