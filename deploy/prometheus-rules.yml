@@ -59,6 +59,11 @@ groups:
         for: 15m
         annotations:
           summary: "{{ $labels.instance }} had damaged files and gets its data from the others; its disk may be failing"
+      - alert: LearnerWaits
+        expr: quorate_learners > 0
+        for: 30m
+        annotations:
+          summary: "{{ $labels.instance }} lists a member that does not vote yet; run quoratectl doctor"
       - alert: ProcessRestarts
         expr: increase(quorate_service_restarts_total[15m]) > 2
         annotations:

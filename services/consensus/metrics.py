@@ -51,6 +51,7 @@ class Metrics(Collector):
         yield from self._network()
         yield self._round_trip_times()
         yield self._lags()
+        yield self._learners()
         yield from self._healing()
         yield from self._levels()
 
@@ -94,6 +95,10 @@ class Metrics(Collector):
             version = GaugeMetricFamily("etcd_cluster_version", "The cluster version.", labels=["cluster_version"])
             version.add_metric([driver.membership.cluster_version.rpartition(".")[0]], 1)
             yield version
+
+    def _learners(self) -> Metric:
+        count = sum(member.is_learner for member in self._driver.membership.members.values())
+        return GaugeMetricFamily("quorate_learners", "Members that wait for their promotion.", value=count)
 
     def _levels(self) -> Iterator[Metric]:
         yield GaugeMetricFamily(

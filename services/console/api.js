@@ -94,6 +94,17 @@ export async function api(method, path, body, options = {}) {
 
 export const get = (path, signal) => api("GET", path, undefined, { signal });
 
+// Saves an answer as the file that it names. A link cannot carry the token, so the browser holds the file first.
+export async function download(path) {
+  const answer = await request("GET", path);
+  const content = await answer.blob().catch(() => Promise.reject(new Problem({ type: "cut-off" }, 0)));
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(content);
+  link.download = /filename="(.*)"/.exec(answer.headers.get("Content-Disposition"))?.[1] ?? "keys";
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
 // The path of `keys` or `history` for one key. Browsers and proxies tidy up paths, so an unusual key is in the query.
 export function keyPath(route, name, query = "") {
   const parts = name.split("%2F");

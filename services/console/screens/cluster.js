@@ -8,15 +8,12 @@ import { named } from "../names.js";
 import { address } from "../route.js";
 import { Name, Text } from "../visible.js";
 import { Backups } from "./backups.js";
+import { Doctor, SIGNS, sentence } from "./doctor.js";
 import { Flames } from "./flames.js";
 import { Graphs } from "./graphs.js";
 
 const SUMMED_AT_ONCE = 100_000; // keys; above it, sums are computed only on request, because they read the whole database
 const FOLDERS_SHOWN = 30;
-const SIGNS = { bad: "✕", warning: "!", note: "i", good: "✓" };
-
-// A sentence of the member with a capital letter, unless it begins with a name.
-const sentence = ({ type, text, facts }) => t(`finding.${type}`, facts, facts?.member ? text : text[0].toUpperCase() + text.slice(1));
 
 function Findings({ status }) {
   const spare = status.may_lose;
@@ -55,6 +52,7 @@ export function Cluster({ me, children }) {
     ${status.problem ? html`<${Notice} problem=${status.problem} />` : status.data && html`<${Findings} status=${status.data} />`}
     ${children}
     <${Curl} line=${curl("GET", "/status")} />
+    ${status.data && html`<${Doctor} status=${status.data} />`}
     ${isKnown && html`<${Graphs} />`}
 
     <section><h2>${t("members")}</h2>

@@ -8,6 +8,7 @@ import { named, valueOf } from "../names.js";
 import { address } from "../route.js";
 import { Glimpse } from "../value.js";
 import { Name } from "../visible.js";
+import { ExportKeys, ImportKeys } from "./files.js";
 import { Title } from "./key.js";
 import { RestoreFolder } from "./restore.js";
 
@@ -18,6 +19,7 @@ export function Folder({ name, me, changed }) {
   const { data, problem, reload } = useLoaded((signal) => get(`/tree?prefix=${name}&limit=${PAGE}&cursor=${cursors.at(-1)}`, signal), [name, cursors]);
   const [deletes, setDeletes] = useState(false);
   const [restores, setRestores] = useState(false);
+  const [Transfer, setTransfer] = useState();
   const done = () => {
     reload();
     changed();
@@ -28,7 +30,9 @@ export function Folder({ name, me, changed }) {
     <div class="actions">
       ${data && html`<p class="big">${t("keysBelow", { n: data.total })}</p>`}<span class="space"></span>
       <a class="button" href=${`#/changes//${name}`}>${t("followChanges")}</a>
-      ${data && me.mayWriteFolder(name) && html`<button type="button" onClick=${() => setRestores(true)}>${t("restoreAsOf")}</button>
+      ${data?.total > 0 && html`<button type="button" onClick=${() => setTransfer(() => ExportKeys)}>${t("export")}</button>`}
+      ${data && me.mayWriteFolder(name) && html`<button type="button" onClick=${() => setTransfer(() => ImportKeys)}>${t("import")}</button>
+        <button type="button" onClick=${() => setRestores(true)}>${t("restoreAsOf")}</button>
         ${name && data.total > 0 && html`<button type="button" class="danger quiet" onClick=${() => setDeletes(true)}>${t("deleteFolder")}</button>`}`}
     </div>
     ${data?.children.length > 0 && html`<${Table} label=${t("folder")} heads=${["name", "value"]} kind="listing">${data.children.map((child) => {
@@ -42,6 +46,7 @@ export function Folder({ name, me, changed }) {
       <button type="button" disabled=${!data?.next || data.next === cursors.at(-1)} onClick=${() => setCursors([...cursors, data.next])}>${t("next")} →</button></p>`}
     <${Curl} line=${curl("GET", `/keys?prefix=${name}`)} />
     ${deletes && html`<${DeleteFolder} name=${name} close=${() => setDeletes(false)} changed=${done} />`}
+    ${Transfer && html`<${Transfer} name=${name} close=${() => setTransfer()} changed=${done} />`}
     ${restores && html`<${RestoreFolder} name=${name} now=${data.revision} close=${() => setRestores(false)} changed=${done} />`}
   </article>`;
 }

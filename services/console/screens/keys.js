@@ -9,6 +9,7 @@ import { Tree } from "../tree.js";
 import { go } from "../route.js";
 import { Key } from "./key.js";
 import { NewKey } from "./editor.js";
+import { ExportKeys, ImportKeys } from "./files.js";
 import { Folder } from "./folder.js";
 
 const trees = new WeakMap(); // one for each sign-in, so that it is unchanged when the user comes back
@@ -22,6 +23,7 @@ export function Keys({ route, me }) {
   tree.changed = redraw;
   const guarded = (act) => act.then(() => setProblem(), setProblem);
   const name = route.name;
+  const [Transfer, setTransfer] = useState();
   const isFolder = route.kind === "folder";
   useEffect(() => {
     guarded(tree.reveal(name));
@@ -78,8 +80,11 @@ export function Keys({ route, me }) {
         ? html`<${Folder} key=${name} name=${name} me=${me} changed=${changed} />`
         : name
           ? html`<${Key} key=${name} name=${name} part=${route.part} me=${me} changed=${changed} />`
-          : html`<${Welcome} />`}
+          : html`<${Welcome}><p class="actions">
+              ${tree.total > 0 && !tree.partial && html`<button type="button" onClick=${() => setTransfer(() => ExportKeys)}>${t("exportAll")}</button>`}
+              ${me.mayWriteAny && html`<button type="button" onClick=${() => setTransfer(() => ImportKeys)}>${t("import")}</button>`}</p><//>`}
     </section>
+    ${Transfer && html`<${Transfer} name="" close=${() => setTransfer()} changed=${changed} />`}
     ${adds && html`<${NewKey} prefix=${isFolder ? name : foldersOf(name).at(-1) ?? ""} close=${() => setAdds(false)} changed=${changed} />`}
   </div>`;
 }
@@ -104,11 +109,12 @@ function Entry({ row }) {
   </span>`;
 }
 
-const Welcome = () => html`<div class="empty">
+const Welcome = ({ children }) => html`<div class="empty">
   <h2>${t("welcome")}</h2>
   <ul class="tips">
     <li>${t("tipSearch")}</li>
     <li>${t("tipHistory")}</li>
     <li>${t("tipDeleted")}</li>
   </ul>
+  ${children}
 </div>`;

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 
-from quorate.ctl.admin.diagnosis import FAULTS, Report, Survey, diagnose
 from quorate.ctl.commands import command
 from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
 from quorate.ctl.keys.explore import show
@@ -17,6 +15,7 @@ from quorate.ctl.output.printers import line
 from quorate.ctl.output.visible import sentence
 from quorate.ctl.rest_calls import Rest, check_format
 from quorate.ctl.settings import Settings, credentials
+from quorate.node.diagnosis import FAULTS, Foreign, Report, Survey, diagnose, read_report
 
 
 @command("")
@@ -82,10 +81,7 @@ def _report(settings: Settings, endpoint: str) -> Report | Failure:
 
 
 def _read(rest: Rest, endpoint: str) -> Report:
-    status, members = rest.get("/status"), rest.get("/members").get("members")
-    if members is None or "findings" not in status:
-        raise Failure("the answer is not one of Quorate")
-    before = time.time()
-    metrics, date = rest.metrics(endpoint)
-    clock_s = None if date is None else (date - time.time(), date + 1 - before)
-    return Report(endpoint, status, members, metrics, clock_s)
+    try:
+        return read_report(rest, endpoint)
+    except Foreign as error:
+        raise Failure(str(error)) from None

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from io import TextIOWrapper
 from pathlib import Path
-from typing import Final, TextIO
+from typing import TextIO
 
 import click
 
@@ -21,13 +21,11 @@ from quorate.ctl.commands import command
 from quorate.ctl.failures import BAD_FEATURE, Failure, bad_arguments
 from quorate.ctl.flags import number, text
 from quorate.ctl.keyfiles import stored
-from quorate.ctl.keyfiles.writing import JsonWriter, YamlWriter
 from quorate.ctl.keys import revisions
 from quorate.ctl.output.progress import progress_bar
 from quorate.ctl.output.whole_files import replace_file
 from quorate.ctl.settings import LISTING_S, Settings
-
-WRITERS: Final[dict[str, type[JsonWriter | YamlWriter]]] = {"json": JsonWriter, "yaml": YamlWriter, "yml": YamlWriter}
+from quorate.keyfiles.writing import WRITERS, JsonWriter
 
 
 @command(

@@ -11,8 +11,10 @@ from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.client.ranges import prefix_range
 from quorate.ctl.keys.kv import PATH
+from quorate.ctl.output.progress import progress_bar
+from quorate.keyfiles.changes import raise_if_too_large
 from quorate.proto.kv_pb2 import KeyValue
-from quorate.proto.rpc_pb2 import RangeRequest, RangeStreamResponse, RequestOp, TxnRequest
+from quorate.proto.rpc_pb2 import RangeRequest, RangeStreamResponse, TxnRequest, TxnResponse
 
 READING_TXN: Final = replace(methods.TXN, is_read=True)  # may be sent again
 PAGE_KEYS_FIRST: Final = 100
@@ -51,8 +53,30 @@ async def below(connection: Connection, prefix: bytes, revision: int) -> AsyncIt
         request.limit = max(1, min(2 * request.limit, request.limit * PAGE_BYTES // page.ByteSize()))
 
 
-async def each(connection: Connection, keys: Sequence[bytes], revision: int) -> tuple[list[KeyValue], int]:
-    """The pairs of those keys that exist at a revision, and that revision. The keys have to fit one transaction."""
-    reads = [RequestOp(request_range=RangeRequest(key=key, revision=revision)) for key in keys]
-    answer = await connection.call(READING_TXN, TxnRequest(success=reads))
-    return [pair for one in answer.responses for pair in one.response_range.kvs], revision or answer.header.revision
+class ConnectedKeys:
+    """The store behind a connection, for an import (`keyfiles.changes.Keys`)."""
+
+    progress = staticmethod(progress_bar)
+
+    def __init__(self, connection: Connection, ops_max: int) -> None:
+        self._connection = connection
+        self.writes_max = self.reads_max = ops_max
+
+    async def count(self, prefix: bytes) -> tuple[int, int]:
+        return await count(self._connection, prefix)
+
+    def below(self, prefix: bytes, revision: int) -> AsyncIterator[Sequence[KeyValue]]:
+        return below(self._connection, prefix, revision)
+
+    async def read(self, request: TxnRequest) -> TxnResponse:
+        return await self._call(READING_TXN, request)
+
+    async def write(self, request: TxnRequest) -> TxnResponse:
+        return await self._call(methods.TXN, request)
+
+    async def _call(self, method: methods.Method[TxnRequest, TxnResponse], request: TxnRequest) -> TxnResponse:
+        try:
+            return await self._connection.call(method, request)
+        except EtcdError as error:
+            raise_if_too_large(error.code, error.text)
+            raise

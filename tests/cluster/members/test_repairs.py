@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
+import httpx
 import pytest
 from click.testing import CliRunner
 
@@ -15,7 +16,7 @@ from harness.nodes.secure import encrypt, secured_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.client import Client
 from quorate.ctl import quoratectl, quorateutl
-from quorate.ctl.admin import diagnosis
+from quorate.node import diagnosis
 
 pytestmark = pytest.mark.thorough
 Capture = pytest.CaptureFixture[str]
@@ -52,6 +53,29 @@ def doctor(capsys: Capture, *flags: str) -> dict[str, list[str]]:
     return {each["type"]: each["commands"] for each in findings if each["type"] not in ("slow-disk", "well")}
 
 
+def route(node: Node, **headers: str) -> dict[str, list[str]]:
+    """The same from /v1/doctor."""
+    findings = httpx.get(f"http://{node.endpoint}/v1/doctor", headers=headers, timeout=30).json()["findings"]
+    return {each["type"]: each["commands"] for each in findings if each["type"] not in ("slow-disk", "well")}
+
+
+def test_the_route_of_the_doctor_asks_all_members_as_its_caller(capsys: Capture) -> None:
+    with quorate_cluster(3, "--bcrypt-cost=4") as cluster:
+        first, second, third = cluster.nodes
+        at = "--endpoints", f"http://{first.endpoint}"
+        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+            assert 0 == quoratectl.run([*words.split(), *at])
+        session = httpx.post(f"{at[1]}/v1/session", json={"name": "root", "password": "secret"}, timeout=30).json()
+        wait_until(lambda: {"no-backup"} == route(first, authorization=session["token"]).keys(), "all have answered")
+        third.kill()
+        wait_until(lambda: "silent" in route(first, authorization=session["token"]), "the member is missed")
+        assert f"--replace={third.name}" in route(first, authorization=session["token"])["silent"][0]
+        assert doctor(capsys, *at, "--user=root:secret").keys() == route(first, authorization=session["token"]).keys()
+        second.kill()
+        wait_until(lambda: first.metric("etcd_server_has_leader") == 0, "there is no leader")
+        wait_until(lambda: "no-majority" in route(first), "a caller without a login learns of the lost majority")
+
+
 def test_a_replacement_survives_a_kill_at_every_step(capsys: Capture) -> None:
     with quorate_cluster(3) as cluster:
         first, _, lost = cluster.nodes
@@ -66,6 +90,7 @@ def test_a_replacement_survives_a_kill_at_every_step(capsys: Capture) -> None:
             node.start()
             wait_until(logged(node, step), step, 60)
             node.kill()
+        assert 1 == first.metric("quorate_learners")
         node.start()
         wait_until(lambda: members.members(first)[node.peer_url].name, "it has published its name", 60)
         node.kill()

@@ -17,7 +17,7 @@ from quorate.client import FROM_KEY, Client
 from quorate.client.connection import Connection
 from quorate.client.errors import UNAVAILABLE, EtcdError
 from quorate.ctl import quoratectl, quorateutl
-from quorate.ctl.keyfiles import changes, importing
+from quorate.keyfiles import changes, outcome
 
 
 @pytest.fixture(scope="module")
@@ -82,7 +82,7 @@ def test_an_import_brings_back_exactly_what_was_exported(ctl, client, name):
 
 @pytest.mark.parametrize("undo_keys_max", [10, 2])
 def test_the_printed_command_undoes_an_import_of_several_transactions(ctl, client, monkeypatch, undo_keys_max):
-    monkeypatch.setattr(importing, "UNDO_KEYS_MAX", undo_keys_max)
+    monkeypatch.setattr(outcome, "UNDO_KEYS_MAX", undo_keys_max)
     client.put("-it's/0", "old")
     text = json.dumps({f"-it's/{number}": "new" for number in range(5)})
     printed = ctl("import", "-", "--max-txn-ops", "2", stdin=text)
@@ -93,7 +93,7 @@ def test_the_printed_command_undoes_an_import_of_several_transactions(ctl, clien
 
 
 def test_the_limits_of_an_undo_are_those_of_the_members():
-    assert (undo.KEYS_MAX, undo.MEBIBYTES_MAX << 20) == (importing.UNDO_KEYS_MAX, importing.UNDO_BYTES_MAX)
+    assert (undo.KEYS_MAX, undo.MEBIBYTES_MAX << 20) == (outcome.UNDO_KEYS_MAX, outcome.UNDO_BYTES_MAX)
 
 
 def test_the_output_of_get_is_imported_but_not_trusted_to_be_complete(ctl, client):

@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from harness import seeds
-from quorate.ctl.keyfiles import reading
-from quorate.ctl.keyfiles.documents import BadFile
-from quorate.ctl.keyfiles.writing import JsonWriter, YamlWriter
+from quorate.keyfiles import reading
+from quorate.keyfiles.documents import BadFile
+from quorate.keyfiles.writing import JsonWriter, YamlWriter
 from quorate.proto.kv_pb2 import KeyValue
 
 PIECES = [

@@ -92,6 +92,10 @@ class Budget:
     def renew(self) -> None:
         """Return the memory and reset the time, after each part of a stream."""
         self.hold(0)
+        self.renew_time()
+
+    def renew_time(self) -> None:
+        """Reset only the time, after each part of a download."""
         self._worked_s = self._slice_began = 0.0
 
     def close(self) -> None:

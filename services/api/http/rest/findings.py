@@ -9,6 +9,7 @@ from pydantic import Field
 
 from quorate.api.http.rest.models import Model
 from quorate.node.backups import State
+from quorate.node.diagnosis import FAULTS, LEVELS
 from quorate.node.process import board
 from quorate.proto import rpc_pb2 as rpc
 
@@ -21,7 +22,6 @@ QUOTA_SHARE: Final = 0.8
 FREE_SHARE: Final = 0.5
 FREE_BYTES: Final = 100 * 1024 * 1024  # less is not worth reporting
 BACKUP_AGE_S: Final = 30.0  # a takeover needs up to ten
-_ORDER: Final[dict[Level, int]] = {"bad": 0, "warning": 1, "good": 2, "note": 3}
 _FIGURES: Final = {
     "puts": "etcd_mvcc_put_total",
     "deletes": "etcd_mvcc_delete_total",
@@ -108,7 +108,7 @@ def diagnose(
             "/v2 accepts writes without a login, and they can fill the quota: restrict its guests or drop --enable-v2"
         )
         found.append(Finding(level="warning", type="v2-open", text=text))
-    if not any(each.level in ("bad", "warning") for each in found):
+    if not any(each.level in FAULTS for each in found):
         if not members or any(
             each.connected is None for each in members
         ):  # consensus did not report its figures in time
@@ -123,7 +123,7 @@ def diagnose(
     if not users_checked:
         text = "users are not checked: everybody who reaches this port may read and write everything"
         found.append(Finding(level="note", type="open", text=text))
-    return sorted(found, key=lambda each: _ORDER[each.level])
+    return sorted(found, key=lambda each: LEVELS.index(each.level))
 
 
 def of_backup(state: State, age_s: float) -> Iterable[Finding]:

@@ -1,19 +1,31 @@
-"""Asks the other members for their release and size on their peer ports, which need neither a login nor a majority."""
+"""Asks the other members: for their release and size on their peer ports, which need neither a login nor a majority,
+and for their state on their client ports, in the name of a caller.
+"""
 
 import asyncio
 import json
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Final
+import ssl
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import replace
+from email.utils import parsedate_to_datetime
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from pydantic import BaseModel
 
+from quorate.node import diagnosis
 from quorate.node.settings.config import Config
 from quorate.node.tls import contexts, policy
 
 PATH: Final = "/members/report"
 ANSWER_S: Final = 1.0
 ANSWER_BYTES_MAX: Final = 4096
+CONNECT_S: Final = 3.0
+STATE_S: Final = 15.0  # for one request to a client port; a member loads the code behind /v1 at the first
+EXAMINED_S: Final = 20.0  # for all requests to one member
+STATE_BYTES_MAX: Final = 4 << 20  # /metrics is the largest answer
 
 
 class Report(BaseModel):
@@ -33,15 +45,66 @@ async def report(config: Config, member_id: str, url: str) -> Report | None:
     return found if found.id == member_id else None
 
 
-def _fetch(config: Config, url: str) -> Report:
-    parts = urlsplit(url)
-    if parts.scheme == "https":
-        context = contexts.DialContexts(policy.peer_side(config)).context()
-        connection: HTTPConnection = HTTPSConnection(parts.netloc, timeout=ANSWER_S, context=context)
-    else:
-        connection = HTTPConnection(parts.netloc, timeout=ANSWER_S)
+async def examine(config: Config, url: str, token: str, is_secure: bool) -> diagnosis.Report | str:
+    """The state of the member at a client URL, or the reason why it gave none.
+
+    This member's certificate is never sent, because it may name a user. A token that `is_secure` stays encrypted.
+    """
+    if token and is_secure and not url.startswith("https://"):
+        return "a login is not passed on without TLS"
     try:
+        source = _ClientPort(config, url, token)
+        return await asyncio.wait_for(asyncio.to_thread(diagnosis.read_report, source, url), EXAMINED_S)
+    except (OSError, ValueError, HTTPException, diagnosis.Foreign) as error:
+        return str(error) or "timed out"
+
+
+class _ClientPort:
+    """Requests to another member (`diagnosis.Source`)."""
+
+    def __init__(self, config: Config, url: str, token: str) -> None:
+        self._config = config
+        self._url = url
+        self._headers = {"Authorization": token} if token else {}
+
+    def get(self, path: str) -> dict[str, Any]:
+        answer, body = self._read(f"/v1{path}")
+        if answer.status != 200:
+            raise ValueError(f"{answer.status} {answer.reason}")
+        found = json.loads(body)
+        return found if isinstance(found, dict) else {}
+
+    def metrics(self, endpoint: str) -> tuple[str, float | None]:
+        try:
+            answer, body = self._read("/metrics")
+            return body.decode(), parsedate_to_datetime(answer.headers.get("Date", "")).timestamp()
+        except (OSError, ValueError, HTTPException):
+            return "", None
+
+    def _read(self, path: str) -> tuple[HTTPResponse, bytes]:
+        with closing(_connection(self._url, CONNECT_S, self._context)) as connection:
+            connection.connect()
+            connection.sock.settimeout(STATE_S)
+            connection.request("GET", path, headers=self._headers)
+            answer = connection.getresponse()
+            return answer, answer.read(STATE_BYTES_MAX)
+
+    def _context(self) -> ssl.SSLContext:
+        files = replace(policy.client_side(self._config), cert_file="", key_file="")
+        return contexts.DialContexts(replace(files, client_cert_file="", client_key_file="")).context()
+
+
+def _fetch(config: Config, url: str) -> Report:
+    context = contexts.DialContexts(policy.peer_side(config)).context
+    with closing(_connection(url, ANSWER_S, context)) as connection:
         connection.request("GET", PATH)
         return Report.model_validate(json.loads(connection.getresponse().read(ANSWER_BYTES_MAX)))
-    finally:
-        connection.close()
+
+
+def _connection(url: str, timeout_s: float, context: Callable[[], ssl.SSLContext]) -> HTTPConnection:
+    parts = urlsplit(url)
+    if parts.scheme == "https":
+        return HTTPSConnection(parts.netloc, timeout=timeout_s, context=context())
+    if parts.scheme != "http":
+        raise ValueError("the URL is not one of HTTP")
+    return HTTPConnection(parts.netloc, timeout=timeout_s)

@@ -113,6 +113,13 @@ async def _large_body() -> None:
 LARGE_BODY: Final = (Depends(_large_body),)  # `dependencies` of a route whose body has keys or values
 
 
+async def _file_body() -> None:
+    """Marks a route."""
+
+
+FILE_BODY: Final = (*LARGE_BODY, Depends(_file_body))  # `dependencies` of a route whose body is a file of keys
+
+
 def precondition_failed(conditions: Conditions, tag: str | None, exists: bool = True) -> Problem:
     """The error for conditions that are false for a resource with this tag."""
     if not exists:
@@ -150,6 +157,7 @@ class TypedRoute(APIRoute):
         known = [field.alias for each in dependants for field in each.query_params]
         is_conditional = any(each.call is _conditions for each in dependants)
         is_large = any(each.call is _large_body for each in dependants)
+        is_file = any(each.call is _file_body for each in dependants)
 
         async def handle(request: Request) -> Response:
             _check_parameters(request, known)
@@ -160,7 +168,7 @@ class TypedRoute(APIRoute):
             if not is_conditional:
                 _check_untagged(conditions, request.method)
             try:
-                return await answer(await _with_body(request, self.body_field is not None, is_large))
+                return await answer(await _with_body(request, self.body_field is not None, is_large, is_file))
             except HTTPException as error:  # FastAPI cannot convert the body, such as a number with thousands of digits
                 detail = f"the JSON cannot be read: {error.__cause__ or error.detail}"
                 raise Problem(400, "bad-parameter", detail, Code.INVALID_ARGUMENT) from None
@@ -242,7 +250,7 @@ def _check_untagged(conditions: Conditions, method: str) -> None:
         raise Problem(412, "precondition-failed", detail)
 
 
-async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request:
+async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: bool) -> Request:
     """Read and check the body. Returns a request from which the route reads it again.
 
     The body of `curl -d '{…}'` is JSON. Browsers must send the right type, so that they ask for permission first.
@@ -263,6 +271,8 @@ async def _with_body(request: Request, is_json: bool, is_large: bool) -> Request
     except BodyTooLarge:
         scope = "(see --max-request-bytes)" if is_large else "in this request"
         detail = f"value is too large: a body may have {bytes_max} bytes {scope}"
+        if is_file:
+            detail = f"the file is too large: it may have {bytes_max} bytes here; `quoratectl import` has no limit"
         raise Problem(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
     if request.method == "DELETE" and (b":" in body or b"=" in body):  # such as {"dry_run": true} or expect=3
         raise CallFailed.of(

@@ -78,6 +78,8 @@ class Services:
     v2_is_open: Callable[[], Awaitable[bool]] | None = None  # whether guests may write below /v2; None without /v2
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a search through the keys, in memory
     summing: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a request that reads the whole database
+    importing: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by an import of a file
+    examining: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a request that asks all members
     turns: defaultdict[str, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
 
 

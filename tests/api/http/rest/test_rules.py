@@ -17,6 +17,7 @@ from quorate.api.http.rest.names import Cursor
 
 OPEN = {("POST", "/v1/session"), ("GET", "/v1/me")}
 LARGE = {("PUT", "/v1/keys/{key}"), ("PATCH", "/v1/keys/{key}"), ("POST", "/v1/txn"), ("POST", "/v1/undo")}
+LARGE |= {("POST", "/v1/import")}
 LARGE |= {("POST", f"/v1/roles{rest}") for rest in ("", "/{name}/permissions", "/{name}/permissions/revoke")}
 PATH_VALUES = {"key": "walk", "lease": "1", "member": "1", "part": "watch", "name": "nobody", "role": "none"}
 QUERY_VALUES = {"at": "10m", "prefix": "walk", "q": "a", "since": "1", "wait": "0", "seconds": "0.01"}
@@ -144,7 +145,7 @@ def test_no_large_body_is_parsed_before_the_login(member, headers):
             url = target(path, operation)
             status = member.guest.request(method, url, content=broken, headers=headers).status_code
             assert status == (401 if (method, path) in LARGE else 413), (method, path)
-            if method != "PUT" and (method, path) in LARGE:
+            if method != "PUT" and (method, path) in LARGE and path != "/v1/import":
                 assert "no JSON" in member.alice.request(method, url, content=broken).text, (method, path)
 
 

@@ -149,9 +149,9 @@ async def read_status(store: Reader) -> Status:
     v2_is_open = store.services.v2_is_open
     samples, rights, tree, is_open = await asyncio.gather(
         _samples(store),
-        _if_available(store.explore("local", rights=explore.Rights())),
-        _if_available(store.explore("local", tree=explore.Tree(limit=1))),
-        _if_available(v2_is_open()) if v2_is_open else asyncio.sleep(0),
+        if_available(store.explore("local", rights=explore.Rights())),
+        if_available(store.explore("local", tree=explore.Tree(limit=1))),
+        if_available(v2_is_open()) if v2_is_open else asyncio.sleep(0),
     )
     members = _members(status, listed, samples)
     users_checked = rights is None or rights.grants.enabled
@@ -192,14 +192,14 @@ async def _state(store: Store) -> tuple[rpc.StatusResponse, Sequence[rpc.Member]
     """The status and the members. Without a leader, a caller that cannot be identified gets them without names."""
     node = store.services.node
     asking = store.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
-    status = await (asking if has_leader(store) else _if_available(asking))
-    listed = await _if_available(node.members()) or []  # none while consensus hangs
+    status = await (asking if has_leader(store) else if_available(asking))
+    listed = await if_available(node.members()) or []  # none while consensus hangs
     if status is not None:
         return status, listed
     return await node.status(), [rpc.Member(ID=each.ID, isLearner=each.isLearner) for each in listed]
 
 
-async def _if_available(asking: Awaitable[A]) -> A | None:
+async def if_available(asking: Awaitable[A]) -> A | None:
     """None if a process hangs or is too old, or if the caller lacks the permission."""
     try:
         return await asyncio.wait_for(asking, DETAIL_S)

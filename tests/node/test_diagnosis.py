@@ -11,10 +11,10 @@ import click
 import pytest
 
 from quorate.ctl import quoratectl
-from quorate.ctl.admin import diagnosis
-from quorate.ctl.admin.diagnosis import Advice, Report, Survey, diagnose
+from quorate.node import diagnosis
+from quorate.node.diagnosis import Advice, Report, Survey, diagnose
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[2]
 KINDS = sorted(set(re.findall(r'type="([\w-]+)"', (ROOT / "services/api/http/rest/findings.py").read_text())))
 
 
@@ -38,26 +38,24 @@ def found(*reports: Report, **failures: str) -> list[Advice]:
 DOWN = {"connected": False}
 TWO = report(1), report(2)
 CERTIFICATE = 'quorate_certificate_days_left{file="/certs/m3.pem",side="peer"} %s\n'
+CASES = [
+    ([*TWO, report(3)], ["good well"]),
+    (TWO, ["warning unexamined"]),
+    ([report(1, DOWN), report(2)], ["warning silent"]),
+    ([report(1, DOWN | {"name": ""}), report(2)], ["warning unstarted"]),
+    ([report(3, leader=None), report(1, DOWN), report(2)], ["bad cut-off", "warning unreached"]),
+    ([report(n, DOWN, leader=None) for n in (1, 2)], ["bad no-leader", "warning silent"]),
+    ([*TWO, report(3), report(4)], ["bad stranger"]),
+    ([*TWO, report(3, backup_age_s=None)], ["warning backup-partial"]),
+    ([report(n, backup_age_s=None) for n in (1, 2, 3)], ["good well", "note no-backup"]),
+    ([report(n, {"version": "0.9"}) for n in (1, 2, 3)], ["warning versions"]),
+    ([*TWO, replace(report(3), metrics=CERTIFICATE % 14.5)], ["good well"]),
+    ([*TWO, replace(report(3), metrics=CERTIFICATE % 13.5)], ["warning certificate"]),
+    ([*TWO, replace(report(3), metrics=CERTIFICATE % -0.1)], ["bad certificate"]),
+]
 
 
-@pytest.mark.parametrize(
-    ("reports", "kinds"),
-    [
-        ([*TWO, report(3)], ["good well"]),
-        (TWO, ["warning unexamined"]),
-        ([report(1, DOWN), report(2)], ["warning silent"]),
-        ([report(1, DOWN | {"name": ""}), report(2)], ["warning unstarted"]),
-        ([report(3, leader=None), report(1, DOWN), report(2)], ["bad cut-off", "warning unreached"]),
-        ([report(n, DOWN, leader=None) for n in (1, 2)], ["bad no-leader", "warning silent"]),
-        ([*TWO, report(3), report(4)], ["bad stranger"]),
-        ([*TWO, report(3, backup_age_s=None)], ["warning backup-partial"]),
-        ([report(n, backup_age_s=None) for n in (1, 2, 3)], ["good well", "note no-backup"]),
-        ([report(n, {"version": "0.9"}) for n in (1, 2, 3)], ["warning versions"]),
-        ([*TWO, replace(report(3), metrics=CERTIFICATE % 14.5)], ["good well"]),
-        ([*TWO, replace(report(3), metrics=CERTIFICATE % 13.5)], ["warning certificate"]),
-        ([*TWO, replace(report(3), metrics=CERTIFICATE % -0.1)], ["bad certificate"]),
-    ],
-)
+@pytest.mark.parametrize(("reports", "kinds"), CASES)
 def test_reports_have_their_findings(reports: list[Report], kinds: list[str]) -> None:
     assert kinds == [f"{each.level} {each.type}" for each in found(*reports)]
 
@@ -68,7 +66,10 @@ def test_a_slow_answer_is_no_wrong_clock(bounds: tuple[float, float], kind: str)
 
 
 def test_only_a_lost_majority_leads_to_recover() -> None:
-    (first, *_) = found(report(2, DOWN, leader=None))
+    alone = report(2, DOWN, leader=None)
+    assert "no-leader" == found(alone)[0].type  # m1 is connected, although it gave no report
+    alone.members[0] |= DOWN
+    (first, *_) = found(alone)
     assert "1 of 3 voters answer" in first.text
     assert first.commands[0].startswith("quorateutl recover ")
 
@@ -97,6 +98,14 @@ def test_a_full_cluster_is_compacted_once() -> None:
 def test_the_rules_name_findings_that_exist() -> None:
     cases = re.findall(r'(?:case|\|) "([\w-]+)"', inspect.getsource(diagnosis))
     assert set(KINDS) >= {*cases, *diagnosis.JUDGED_HERE, *diagnosis.OF_ONE_MEMBER}
+
+
+def test_the_console_translates_each_finding_with_its_facts() -> None:
+    texts = dict(re.findall(r'"advice\.([\w-]+)": "([^"]*)"', (ROOT / "services/console/texts-zh.js").read_text()))
+    kinds = set(re.findall(r'Advice\(\s*(?:"\w+"|level),\s*"([\w-]+)"', inspect.getsource(diagnosis)))
+    assert kinds - {"endpoint"} == texts.keys()  # only quoratectl has endpoints that are no members
+    for each in (advice for reports, _ in CASES for advice in found(*reports)):
+        assert set(re.findall(r"\{(\w+)\}", texts[each.type])) <= each.facts.keys(), each
 
 
 def test_certificates_have_the_limit_of_the_alert() -> None:

@@ -5,13 +5,13 @@ The whole file is checked before the caller gets anything, so that a fault in th
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from quorate.ctl.keyfiles import documents
-from quorate.ctl.keyfiles.documents import BadFile, Part
-from quorate.ctl.keyfiles.writing import FORMAT
-from quorate.ctl.output.visible import cell
+from quorate.keyfiles import documents
+from quorate.keyfiles.documents import BadFile, Part
+from quorate.keyfiles.writing import FORMAT
 
 SHOWN_BYTES: Final = 80  # of a key or a field's name in a message
 OWN_FIELDS: Final = ("key", "key_base64", "value", "value_base64", "lease")
@@ -19,6 +19,10 @@ ETCD_FIELDS: Final = ("key", "value", "lease", "create_revision", "mod_revision"
 CONSUL_FIELDS: Final = ("key", "value", "flags", "namespace", "partition")
 OWN_HEAD: Final = ("format", "keys", "prefix", "prefix_base64", "revision")
 ETCD_HEAD: Final = ("header", "kvs", "more", "count")
+
+
+class CannotPrune(Exception):
+    """The file does not say which keys are to be deleted."""
 
 
 class Entry(NamedTuple):
@@ -38,27 +42,52 @@ class KeyFile:
     is_partial: bool = False  # the file says that it lacks keys of its range
     flagged: int = 0  # number of keys with flags of Consul, for which there is no place
     has_values: bool = False  # of etcdctl, which leaves out empty values
+    size_bytes: int = 0  # of all keys and values as they were read; aliases of YAML can make it exceed the file's
 
     def add(self, key: bytes, entry: Entry) -> None:
         """BadFile if the key is empty or has another value already."""
         if not key:
             raise BadFile(entry.line, "the key is empty")
+        self.size_bytes += len(key) + len(entry.value)
         earlier = self.entries.setdefault(key, entry)
         if earlier.value != entry.value:
             raise BadFile(entry.line, f"the key {shown(key)} has another value in line {earlier.line}")
 
-    def check_below(self, prefix: bytes) -> None:
-        """BadFile for the first key that lacks the prefix."""
-        for key, entry in self.entries.items():
-            if not key.startswith(prefix):
-                raise BadFile(entry.line, f"the key {shown(key)} is not below the prefix {shown(prefix)}")
+    def scope(self, prefix: bytes | None, prune: bool, flag: str) -> bytes | None:
+        """The prefix to prune, if any. BadFile for a key outside the prefix, CannotPrune if the file may lack keys.
+
+        `flag` is the caller's spelling of an option, such as `--%s`.
+        """
+        pruning, naming = flag % "prune", flag % "prefix"
+        if prune and prefix is None:
+            if self.prefix is None:
+                raise CannotPrune(f"`{pruning}` needs `{naming}`, because the file names none")
+            prefix = self.prefix
+        if prune and self.is_partial:
+            raise CannotPrune(f"`{pruning}` needs all keys, but the file has `more`: make it again without --limit")
+        if prefix:
+            for key, entry in self.entries.items():
+                if not key.startswith(prefix):
+                    raise BadFile(entry.line, f"the key {shown(key)} is not below the prefix {shown(prefix)}")
+        return prefix if prune else None
 
 
 def read(text: str, suffix: str = "") -> KeyFile:
     """The keys of a document; BadFile. `suffix` is that of the file's name."""
     file = KeyFile()
+    for _ in steps(file, text, suffix):
+        pass
+    return file
+
+
+def steps(file: KeyFile, text: str, suffix: str = "") -> Iterator[int]:
+    """Fill `file` as `read` does, and stop after each part, so that the caller can pause or give up.
+
+    Yields the number of keys that the document has at least.
+    """
     head: list[Part] = []
     for part in documents.parts(text, suffix):
+        yield max(len(file.entries), len(head))
         if not part.is_item:
             head.append(part)
         elif part.name == "keys":
@@ -77,12 +106,16 @@ def read(text: str, suffix: str = "") -> KeyFile:
     elif kinds != [(None, list)]:
         for part in head:
             file.add(_bytes(part.line, "key", part.name), Entry(_bytes(part.line, "value", part.value), part.line))
-    return file
+            yield len(file.entries)
+    yield len(file.entries)
 
 
 def shown(key: bytes) -> str:
-    """A key for a message."""
-    return cell(key[:SHOWN_BYTES]) + ("..." if len(key) > SHOWN_BYTES else "")
+    """A key for a message; in quotes unless it is one word of visible characters."""
+    text = key[:SHOWN_BYTES].decode(errors="backslashreplace")
+    return (text if text.isprintable() and text.split() == [text] else repr(text)) + (
+        "..." if len(key) > SHOWN_BYTES else ""
+    )
 
 
 def _add_own(file: KeyFile, part: Part) -> None:

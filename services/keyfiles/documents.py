@@ -15,12 +15,16 @@ from typing import Any, Final, NamedTuple
 import yaml
 
 DEPTH_MAX: Final = 20  # a file of keys has three levels
+NODES_MAX: Final = 200  # of YAML in one part; an entry has at most 13
+ODD_CHARACTERS_MAX: Final = 64 * 1024  # of a list or map in JSON that is no entry; it is read only to name its fault
+TOO_LARGE: Final = "this list or map is no entry with `key` and `value`; put a value in quotes"
 NULLS: Final = ("", "~", "null", "Null", "NULL")
 BINARY: Final = "tag:yaml.org,2002:binary"
 TEXT_TAGS: Final = (None, "!", *(f"tag:yaml.org,2002:{name}" for name in ("str", "int", "float", "bool")))
 
 _Loader: Any = yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
+_FLAT_MAP: Final = re.compile(r'\{(?:[^"{}\[\]]*+"(?:[^"\\]++|\\.)*+"){0,32}+[^"{}\[\]]*+\}')
 _LINE_BREAK: Final = re.compile(r"\r\n?|\n")
 # Word processors and web pages put these in the place of spaces and quotes. YAML takes them as part of a plain text.
 _PASTED: Final = re.compile(
@@ -137,11 +141,18 @@ class _Json:
         self._expect(end, f"a comma or {end} has to come here")
 
     def _value(self) -> Any:
-        self._peek()
+        text, start = self._text, 0
+        if self._peek() in ("{", "[") and not _FLAT_MAP.match(text, self._position):
+            start = self._position
+            text = text[start : start + ODD_CHARACTERS_MAX]
         try:
-            value, self._position = self._decoder.raw_decode(self._text, self._position)
+            value, end = self._decoder.raw_decode(text, self._position - start)
+            self._position = start + end
         except json.JSONDecodeError as error:
-            raise self._fault(error.pos, f"no valid JSON: {error.msg.removesuffix(' at').lower()}") from None
+            is_at_the_end = error.msg.startswith("Unterminated") or error.pos + len("\\u0000") >= len(text)
+            if is_at_the_end and start + len(text) < len(self._text):
+                raise BadFile(self._here(), TOO_LARGE) from None
+            raise self._fault(start + error.pos, f"no valid JSON: {error.msg.removesuffix(' at').lower()}") from None
         except ValueError as error:
             raise BadFile(self._here(), str(error)) from None
         except RecursionError:
@@ -183,6 +194,7 @@ class _Yaml:
         self._text = text
         self._events: Iterator[Any] = yaml.parse(text, _Loader)
         self._anchors: dict[str, Any] = {}
+        self._nodes = 0  # of the value that is being read
 
     def parts(self) -> Iterator[Part]:
         try:
@@ -205,10 +217,13 @@ class _Yaml:
 
     def _documents(self) -> Iterator[Part]:
         has_content = False
-        for event in self._events:
-            if not isinstance(event, yaml.NodeEvent) or (isinstance(event, yaml.ScalarEvent) and not event.value):
+        for number, event in enumerate(self._events):
+            is_empty = not isinstance(event, yaml.NodeEvent) or (
+                isinstance(event, yaml.ScalarEvent) and not event.value
+            )
+            if is_empty and number < NODES_MAX:
                 continue
-            if has_content:
+            if has_content or is_empty:
                 raise BadFile(_line(event), "a second document begins; import each by itself")
             has_content = True
             if isinstance(event, yaml.SequenceStartEvent):
@@ -237,6 +252,7 @@ class _Yaml:
 
     def _value(self, event: Any, depth: int = 0) -> Any:
         value: Any
+        self._nodes = self._nodes + 1 if depth else 0
         if isinstance(event, yaml.ScalarEvent):
             value = _scalar(event)
         elif isinstance(event, yaml.AliasEvent):
@@ -246,7 +262,11 @@ class _Yaml:
         elif depth > DEPTH_MAX:
             raise BadFile(_line(event), "lists or maps are nested too deeply")
         else:
-            value = [self._value(first, depth + 1) for first in self._members()]
+            value = []
+            for first in self._members():
+                if self._nodes > NODES_MAX:
+                    raise BadFile(_line(event), TOO_LARGE)
+                value.append(self._value(first, depth + 1))
             if isinstance(event, yaml.MappingStartEvent):
                 try:
                     value = _unique(list(zip(value[::2], value[1::2], strict=True)))

@@ -35,7 +35,7 @@ class JsonWriter:
         self._separator = ","
 
     def end(self, prefix: bytes, revision: int) -> None:
-        field = self._encode(_field("prefix", prefix))[1:-1]
+        field = self._encode(field_of("prefix", prefix))[1:-1]
         self._stream.write(f'\n  ],\n  {field},\n  "revision": {revision}\n}}\n')
 
 
@@ -62,7 +62,7 @@ class YamlWriter:
 
     def end(self, prefix: bytes, revision: int) -> None:
         self._emit(yaml.SequenceEndEvent())
-        for name, text in _field("prefix", prefix).items():
+        for name, text in field_of("prefix", prefix).items():
             self._scalar(name)
             self._scalar(text, '"')
         self._scalar("revision")
@@ -74,14 +74,18 @@ class YamlWriter:
         self._emit(yaml.ScalarEvent(None, None, (True, True), text, style=style))
 
 
+WRITERS: Final[dict[str, type[JsonWriter | YamlWriter]]] = {"json": JsonWriter, "yaml": YamlWriter, "yml": YamlWriter}
+
+
 def _entry(pair: KeyValue) -> dict[str, str]:
-    entry = _field("key", pair.key) | _field("value", pair.value)
+    entry = field_of("key", pair.key) | field_of("value", pair.value)
     if pair.lease:
         entry["lease"] = f"{pair.lease % 2**64:x}"
     return entry
 
 
-def _field(name: str, data: bytes) -> dict[str, str]:
+def field_of(name: str, data: bytes) -> dict[str, str]:
+    """The field `name`, or `name`_base64 for bytes that are not text."""
     if b"\0" not in data:
         with suppress(UnicodeDecodeError):
             return {name: data.decode()}

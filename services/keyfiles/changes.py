@@ -1,0 +1,208 @@
+"""The changes of an import: found by comparing a file with the store, and written in guarded transactions.
+
+Each transaction requires its keys to be as they were at the comparison. So an import overwrites no concurrent change
+unseen, and an interrupted one is completed by running it again. Deletions come last.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple, Protocol
+
+from quorate.keyfiles.documents import BadFile
+from quorate.keyfiles.reading import Entry, KeyFile, shown
+from quorate.proto.kv_pb2 import KeyValue
+from quorate.proto.rpc_pb2 import Compare, RangeRequest, RequestOp, TxnRequest, TxnResponse
+from quorate.wire.errors import Code
+
+TXN_BYTES: Final = 512 * 1024  # a member accepts 1.5 MiB by default
+OPERATION_BYTES: Final = 32  # around a key and its value
+NO_REVISION: Final = -1  # a transaction that requires it is checked by the server and changes nothing
+
+
+class TooLarge(Exception):
+    """The members refuse the size of a request. The text is theirs."""
+
+
+def raise_if_too_large(code: int, text: str) -> None:
+    """Raise TooLarge if this error of a call refuses its size."""
+    if code in (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED) and "large" in text:
+        raise TooLarge(text) from None
+
+
+class Overtaken(Exception):
+    """A key was changed after the comparison."""
+
+    def __init__(self, key: bytes) -> None:
+        super().__init__(f"somebody else changed {shown(key)} during the import")
+
+
+class Keys(Protocol):
+    """The store, with the rights of the importing user. Its own errors pass through; a refused size is TooLarge."""
+
+    writes_max: int  # keys in a transaction
+    reads_max: int
+
+    async def count(self, prefix: bytes) -> tuple[int, int]:
+        """The number of keys below a prefix, and the current revision."""
+
+    def below(self, prefix: bytes, revision: int) -> AsyncIterator[Sequence[KeyValue]]:
+        """The pairs below a prefix, in pieces."""
+
+    async def read(self, request: TxnRequest) -> TxnResponse:
+        """Run a transaction that only reads."""
+
+    async def write(self, request: TxnRequest) -> TxnResponse:
+        """Run a transaction, at most once."""
+
+    def progress(self, label: str, total: int) -> AbstractContextManager[Callable[[int], None]]:
+        """A function that is told the number of further finished steps."""
+
+
+class Change(NamedTuple):
+    """One key to write, or without an entry to delete."""
+
+    key: bytes
+    entry: Entry | None
+    mod_revision: int  # at the comparison; 0 if the key did not exist
+
+    @property
+    def kind(self) -> str:
+        return "deleted" if self.entry is None else "changed" if self.mod_revision else "added"
+
+    @property
+    def size(self) -> int:
+        """Bytes in a transaction, which names the key twice."""
+        return 2 * len(self.key) + (len(self.entry.value) if self.entry else 0) + OPERATION_BYTES
+
+
+@dataclass
+class Plan:
+    """The differences between a file and the store."""
+
+    changes: list[Change] = field(default_factory=list)
+    revision: int = 0  # of the comparison
+    unchanged: int = 0
+    leased: int = 0  # keys that are left out because of a lease, in the file or in the store
+    replaced_bytes: int = 0  # of the stored values that are overwritten or deleted
+    replaces_leased: bool = False
+    written: list[int] = field(default_factory=list)  # the revision of each transaction so far
+    done: int = 0  # changes in them
+
+    @property
+    def revision_before(self) -> int:
+        """The last revision that is known to have none of the changes."""
+        return self.written[0] - 1 if self.written else self.revision
+
+
+async def compare(keys: Keys, file: KeyFile, prune: bytes | None, leased: bool) -> Plan:
+    """Compare a file with the store. Other keys below `prune` are to be deleted. Keys on leases count if `leased`."""
+    plan, missing = Plan(), dict(file.entries)
+
+    def note(key: bytes, entry: Entry | None, pair: KeyValue | None) -> None:
+        if not leased and ((entry and entry.is_leased) or (pair and pair.lease)):
+            plan.leased += 1
+        elif entry and pair and entry.value == pair.value and not pair.lease:
+            plan.unchanged += 1
+        else:
+            plan.changes.append(Change(key, entry, pair.mod_revision if pair else 0))
+            if pair:
+                plan.replaced_bytes += len(pair.value)
+                plan.replaces_leased |= pair.lease != 0
+
+    if prune is None:  # reading only the file's keys needs no permission for others
+        with keys.progress("Comparing", len(missing)) as advance:
+            for batch in batches([Change(key, entry, 0) for key, entry in missing.items()], keys.reads_max):
+                with _naming_line(batch):
+                    pairs, plan.revision = await _stored(keys, batch, plan.revision)
+                for pair in pairs:
+                    note(pair.key, missing.pop(pair.key), pair)
+                advance(len(batch))
+    else:
+        total, plan.revision = await keys.count(prune)
+        with keys.progress("Comparing", total) as advance:
+            async for piece in keys.below(prune, plan.revision):
+                for pair in piece:
+                    note(pair.key, missing.pop(pair.key, None), pair)
+                advance(len(piece))
+    for key, entry in missing.items():
+        note(key, entry, None)
+    plan.changes.sort(key=lambda change: (change.entry is None, change.key))
+    return plan
+
+
+def batches(changes: Iterable[Change], ops_max: int) -> list[list[Change]]:
+    """Split changes into transactions. A change above the limit of bytes has one of its own."""
+    found: list[list[Change]] = []
+    room = 0
+    for change in changes:
+        if not found or len(found[-1]) == ops_max or room < change.size:
+            found.append([])
+            room = TXN_BYTES
+        found[-1].append(change)
+        room -= change.size
+    return found
+
+
+async def rehearse(keys: Keys, all_batches: Sequence[list[Change]], has_user: bool) -> None:
+    """Raise what would stop the import halfway: a request that is too large, or a missing permission."""
+    if len(all_batches) < 2:  # one transaction is whole by itself
+        return
+    largest = max(all_batches, key=lambda batch: sum(change.size for change in batch))
+    with keys.progress("Checking", len(all_batches)) as advance:
+        for batch in all_batches:
+            if has_user or batch is largest or batch is all_batches[0]:
+                request = _transaction(batch, with_values=batch is largest)
+                request.compare[0].mod_revision = NO_REVISION
+                with _naming_line(batch):
+                    await keys.write(request)
+            advance(1)
+
+
+async def write(keys: Keys, plan: Plan, all_batches: Sequence[list[Change]]) -> None:
+    """Write all transactions. After Overtaken or any other error, the plan says how far the import came."""
+    with keys.progress("Importing", len(plan.changes)) as advance:
+        for batch in all_batches:
+            with _naming_line(batch):
+                answer = await keys.write(_transaction(batch, with_values=True))
+            if not answer.succeeded:
+                pairs, _ = await _stored(keys, batch, 0, keys_only=True)
+                now = {pair.key: pair.mod_revision for pair in pairs}
+                raise Overtaken(next((one for one in batch if now.get(one.key, 0) != one.mod_revision), batch[0]).key)
+            plan.written.append(answer.header.revision)
+            plan.done += len(batch)
+            advance(len(batch))
+
+
+async def _stored(
+    keys: Keys, batch: list[Change], revision: int, keys_only: bool = False
+) -> tuple[list[KeyValue], int]:
+    """The pairs of those keys that exist at a revision, and that revision. 0 is the current one."""
+    reads = (RangeRequest(key=change.key, revision=revision, keys_only=keys_only) for change in batch)
+    answer = await keys.read(TxnRequest(success=[RequestOp(request_range=read) for read in reads]))
+    return [pair for one in answer.responses for pair in one.response_range.kvs], revision or answer.header.revision
+
+
+def _transaction(batch: list[Change], with_values: bool) -> TxnRequest:
+    request = TxnRequest()
+    for key, entry, mod_revision in batch:
+        request.compare.add(key=key, target=Compare.MOD, mod_revision=mod_revision)
+        operation = request.success.add()
+        if entry is None:
+            operation.request_delete_range.key = key
+        else:
+            operation.request_put.key, operation.request_put.value = key, entry.value if with_values else b""
+    return request
+
+
+@contextmanager
+def _naming_line(batch: list[Change]) -> Iterator[None]:
+    """Turn the refusal of a request's size into BadFile for its largest entry."""
+    try:
+        yield
+    except TooLarge as error:
+        key, entry, _ = max(batch, key=lambda change: change.size)
+        line, size = (entry.line, len(key) + len(entry.value)) if entry else (1, len(key))
+        raise BadFile(line, f"{shown(key)} has {size} bytes, see --max-request-bytes: {error}") from None
