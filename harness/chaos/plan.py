@@ -17,6 +17,7 @@ PAUSE_S: Final = (0.0, 6.0)
 ALONE: Final = 0.25
 ALONE_SECONDS: Final = (20.0, 60.0)
 ALONE_PAUSE_S: Final = (2.0, 10.0)
+OPENING: Final = "--join --replace"
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +49,15 @@ def draw(seed: int, seconds: float, faults: Sequence[Fault]) -> list[list[Planne
             now += lasts + dice.uniform(*pauses)
         lanes.append(planned)
     return lanes
+
+
+def with_opening(seed: int, lanes: list[list[Planned]], faults: Sequence[Fault]) -> list[list[Planned]]:
+    """Begin a run of an odd seed and concurrent faults with OPENING, in a lane of its own.
+
+    Only one member is renewed at a time, so in a short run such a fault rarely finds its turn by chance.
+    """
+    opening = [Planned(0.0, SECONDS[1], fault, f"{seed} opening") for fault in faults if fault.name == OPENING]
+    return [*lanes, opening] if seed % 2 and len(lanes) > 1 else lanes
 
 
 def _without_favourites(chosen: Sequence[Fault], dice: random.Random) -> Iterator[Fault]:

@@ -21,7 +21,7 @@ from harness.chaos.cluster import ChaosCluster, chaos_cluster
 from harness.chaos.faults import file_damage, joining, load, machines, maintenance, network, processes, starts
 from harness.chaos.faults.registry import FAULTS, Fault, NotNow
 from harness.chaos.links import Rule
-from harness.chaos.plan import Planned, draw
+from harness.chaos.plan import Planned, draw, with_opening
 from harness.chaos.record import Record
 from harness.chaos.service_rule import watch as watch_service
 from harness.chaos.versions import upgrade
@@ -100,7 +100,7 @@ async def _break(cluster: ChaosCluster, seconds: float, faults: Counter[str], on
     for fault in wanted:
         if fault not in possible:
             cluster.note(f"left out: {fault.name}, as {fault.need(cluster)}")
-    lanes = draw(cluster.seed, seconds, possible)
+    lanes = with_opening(cluster.seed, draw(cluster.seed, seconds, possible), possible)
     began = asyncio.get_running_loop().time()
     under_way: list[str] = []
     try:

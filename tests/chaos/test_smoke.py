@@ -12,7 +12,7 @@ import pytest
 from harness import seeds
 from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.faults.registry import FAULTS
-from harness.chaos.plan import draw
+from harness.chaos.plan import OPENING, draw, with_opening
 from harness.chaos.run import run
 
 SECONDS = 30.0
@@ -35,6 +35,12 @@ def test_there_are_enough_kinds_of_faults_and_a_seed_gives_one_plan() -> None:
     assert len(kinds) >= KINDS_MIN
     assert draw(7, 60.0, kinds) == draw(7, 60.0, kinds)
     assert draw(7, 60.0, kinds) != draw(8, 60.0, kinds)
+
+
+def test_the_run_of_the_continuous_integration_replaces_a_member() -> None:
+    kinds = list(FAULTS.values())
+    planned = [each for lane in with_opening(1, draw(1, 60.0, kinds), kinds) for each in lane]
+    assert OPENING == min(planned, key=lambda each: each.begins).fault.name
 
 
 def test_every_kind_of_a_plan_occurs_before_one_repeats() -> None:
