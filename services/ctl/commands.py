@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import click
 
-from quorate.ctl.failures import Failure
-from quorate.ctl.flags import FILE_GLOBAL, GLOBAL
+from quorate.ctl.failures import Failure, bad_arguments
+from quorate.ctl.flags import FILE_GLOBAL, GLOBAL, Time
 from quorate.ctl.settings import Settings
 from quorate.node.settings import cobra
 from quorate.node.settings.spelling import meant
@@ -63,6 +63,25 @@ class Command(_ShortHelp):
         return self.make_context(str(self.name), list(tokens)).params
 
 
+def with_revisions(settings: Settings, flags: dict[str, Any]) -> dict[str, Any]:
+    """The flags with a revision in place of each time, and with `at` as `rev`. Only a time needs a member."""
+    flags = dict(flags)
+    if (at := flags.pop("at", None)) is not None:
+        if flags["rev"]:
+            raise bad_arguments("`--rev` and `--at` cannot be set at the same time, choose one")
+        flags["rev"] = at
+    return {name: revision_of(settings, value) if isinstance(value, Time) else value for name, value in flags.items()}
+
+
+def revision_of(settings: Settings, point: int | Time) -> int:
+    """The revision that a flag or a word stands for."""
+    if isinstance(point, int):
+        return point
+    from quorate.ctl import revisions  # HTTP is slow to import
+
+    return revisions.at_time(settings, point.text) + point.is_start
+
+
 def command(
     usage: str, *parameters: click.Parameter, name: str | None = None, keeps_dashes: bool = False
 ) -> Callable[[Callable[..., None]], Command]:
@@ -73,7 +92,8 @@ def command(
 
     def wrap(function: Callable[..., None]) -> Command:
         def callback(words: tuple[str, ...], **flags: Any) -> None:
-            function(Settings.gather(click.get_current_context().find_root().ensure_object(dict)), words, **flags)
+            settings = Settings.gather(click.get_current_context().find_root().ensure_object(dict))
+            function(settings, words, **with_revisions(settings, flags))
 
         kind = _DashKeeper if keeps_dashes else Command
         shown = name or function.__name__.strip("_").replace("_", "-")

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 import click
@@ -14,6 +18,31 @@ Given = dict[str, Any]  # the global flags that were given on the command line
 INT: Final = Value("int", lambda text: go_text.parse_int(text, 0))
 UINT: Final = Value("uint", lambda text: go_text.parse_int(text, 0, signed=False))
 DURATION: Final = Value("duration", go_text.parse_duration)
+
+_MEANT_AS_TIME: Final = re.compile(r"\d[:/-]\d|\S \S|day$")
+
+
+@dataclass(frozen=True, slots=True)
+class Time:
+    """A time in place of a revision. A command gets the revision instead (`commands.with_revisions`)."""
+
+    text: str
+    is_start: bool = False  # of a series of changes, which begins after the revision of that time
+
+
+def revision_or_time(word: str, base: int = 0, is_start: bool = False) -> int | Time:
+    """A number, or a word that is meant as a time. Any other word raises the ValueError of Go, as in etcdctl."""
+    try:
+        return go_text.parse_int(word, base)
+    except ValueError as error:
+        from quorate.node import times  # time zones are slow to import
+
+        try:
+            times.parse(word, datetime.now(UTC))
+        except times.BadTime:
+            if not _MEANT_AS_TIME.search(word):
+                raise error from None
+    return Time(word, is_start)
 
 
 class Switch(click.Option):
@@ -35,6 +64,20 @@ def text(*names: str, default: str = "", help: str = "") -> click.Option:  # noq
 def number(*names: str, default: int = 0, help: str = "") -> click.Option:  # noqa: A002 - as click has it
     """An integer flag."""
     return click.Option(names, default=default, type=INT, help=help)
+
+
+def revision(name: str, help: str, is_start: bool = False) -> click.Option:  # noqa: A002 - as click has it
+    """A flag that takes a revision or a time."""
+    kind = Value("revision", partial(revision_or_time, is_start=is_start))
+    return click.Option([name], default=0, type=kind, help=f"{help}; or a time")
+
+
+def rev_and_at(help: str, is_start: bool = False) -> tuple[click.Option, click.Option]:  # noqa: A002 - as click has it
+    """`--rev`, and `--at`, which takes only a time. A command gets both as `rev`."""
+    effect = "Begin with the changes after" if is_start else "Use the state at"
+    kind = Value("time", partial(Time, is_start=is_start))
+    at = click.Option(["--at"], type=kind, help=f"{effect} a time, such as 10m, 14:05 or 'yesterday 14:05'")
+    return revision("--rev", help, is_start), at
 
 
 def _keep(ctx: click.Context, param: click.Parameter, value: object) -> None:

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.scratch import file
@@ -16,6 +16,7 @@ from quorate.client.errors import EtcdError
 from quorate.ctl import go_text
 from quorate.ctl.failures import Failure
 from quorate.ctl.files import cfssl
+from quorate.ctl.flags import Time
 from quorate.ctl.keys import txn
 from quorate.discovery import registry, v2
 from quorate.discovery.registry import DiscoveryFailed, ServiceLost
@@ -101,7 +102,11 @@ def _discovery(content: bytes) -> None:
 
 def _command(content: bytes) -> None:
     text = content.decode(errors="replace")
-    for read in (txn.comparison, txn.operation):
+
+    def without_times(flags: dict[str, Any]) -> dict[str, Any]:  # no member is asked
+        return {name: 1 if isinstance(value, Time) else value for name, value in flags.items() if name != "at"}
+
+    for read in (txn.comparison, lambda line: txn.operation(line, without_times)):
         with suppress(Failure):
             read(text)
 

@@ -13,7 +13,7 @@ from quorate.client.methods import A, Method, Q
 from quorate.ctl import go_text
 from quorate.ctl.commands import Group
 from quorate.ctl.failures import ERROR, Failure
-from quorate.ctl.flags import Switch, number
+from quorate.ctl.flags import Switch, rev_and_at
 from quorate.ctl.output.printers import EndpointHash, EndpointHealth, EndpointStatus, name_of
 from quorate.ctl.settings import Settings, complete, sign_in
 from quorate.proto import rpc_pb2 as rpc
@@ -116,9 +116,7 @@ def status(settings: Settings, words: tuple[str, ...], cluster: bool) -> None:
         raise Failure("", ERROR)
 
 
-@endpoint.subcommand(
-    "", Switch("--cluster", help=CLUSTER), number("--rev", help="maximum revision to hash (default: latest)")
-)
+@endpoint.subcommand("", Switch("--cluster", help=CLUSTER), *rev_and_at("maximum revision to hash (default: latest)"))
 def hashkv(settings: Settings, words: tuple[str, ...], cluster: bool, rev: int) -> None:
     """Print the checksum of each endpoint's keys and their history."""
     printer = settings.printer()

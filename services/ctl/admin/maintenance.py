@@ -13,9 +13,9 @@ from quorate.client.errors import EtcdError
 from quorate.ctl import go_text
 from quorate.ctl.admin.endpoint import CLUSTER, endpoints_of
 from quorate.ctl.admin.member import find_member
-from quorate.ctl.commands import PROGRAM, Group, command
+from quorate.ctl.commands import PROGRAM, Group, command, revision_of
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
-from quorate.ctl.flags import Switch
+from quorate.ctl.flags import Switch, revision_or_time
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings, complete, sign_in
 from quorate.proto import rpc_pb2 as rpc
@@ -23,16 +23,18 @@ from quorate.proto.rpc_pb2 import DowngradeRequest
 
 
 @command(
-    "<revision>", Switch("--physical", help="'true' to wait for compaction to physically remove all old revisions")
+    "<revision or time>",
+    Switch("--physical", help="'true' to wait for compaction to physically remove all old revisions"),
 )
 def compaction(settings: Settings, words: tuple[str, ...], physical: bool) -> None:
-    """Forget the history before a revision."""
+    """Forget the history before a revision, or before a time such as 1d or 14:05."""
     if len(words) != 1:
         raise bad_arguments("compaction command needs 1 argument")
     try:
-        revision = go_text.parse_int(words[0])
+        point = revision_or_time(words[0], base=10)
     except ValueError as error:
         raise Failure(str(error)) from None
+    revision = revision_of(settings, point)
     settings.call(methods.COMPACT, rpc.CompactionRequest(revision=revision, physical=physical), unlimited=physical)
     line(f"compacted revision {revision}")
 

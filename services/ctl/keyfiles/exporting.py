@@ -13,15 +13,12 @@ from io import TextIOWrapper
 from pathlib import Path
 from typing import TextIO
 
-import click
-
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.ctl.commands import command
 from quorate.ctl.failures import BAD_FEATURE, Failure, bad_arguments
-from quorate.ctl.flags import number, text
+from quorate.ctl.flags import rev_and_at, text
 from quorate.ctl.keyfiles import stored
-from quorate.ctl.keys import revisions
 from quorate.ctl.output.progress import progress_bar
 from quorate.ctl.output.whole_files import replace_file
 from quorate.ctl.settings import LISTING_S, Settings
@@ -31,10 +28,9 @@ from quorate.keyfiles.writing import WRITERS, JsonWriter
 @command(
     "<prefix>",
     text("-o", "--output", help="file to write; it appears when it is whole [standard output]"),
-    number("--rev", help="the keys as of this revision"),
-    click.Option(["--at"], help="the keys as of a time, such as 10m or 14:05"),
+    *rev_and_at("the keys as of this revision"),
 )
-def export(settings: Settings, words: tuple[str, ...], output: str, rev: int, at: str | None) -> None:
+def export(settings: Settings, words: tuple[str, ...], output: str, rev: int) -> None:
     """Write the keys below a prefix as JSON, or as YAML with `-w yaml` or a file named *.yaml.
 
     All keys are of one revision. An export that fails writes nothing.
@@ -48,7 +44,7 @@ def export(settings: Settings, words: tuple[str, ...], output: str, rev: int, at
     if settings.write_out not in ("simple", *WRITERS):
         raise Failure(f"{settings.write_out} is no output format of this command: use json or yaml", BAD_FEATURE)
     kind = WRITERS.get(settings.write_out) or WRITERS.get(Path(output).suffix[1:].lower(), JsonWriter)
-    prefix, wanted = os.fsencode(words[0]), max(0, revisions.of_flags(settings, rev, at))
+    prefix, wanted = os.fsencode(words[0]), max(0, rev)
     settings = replace(settings, command_timeout=settings.command_timeout or LISTING_S)
 
     async def write(connection: Connection) -> tuple[int, int]:

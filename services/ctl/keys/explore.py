@@ -9,11 +9,10 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
-from quorate.ctl import go_text
+from quorate.ctl import go_text, revisions
 from quorate.ctl.commands import command
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, number, text
-from quorate.ctl.keys.revisions import revision_or_time
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.table import box
 from quorate.ctl.output.visible import cell
@@ -161,7 +160,7 @@ def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -
     if not 1 <= len(words) <= 2:
         raise bad_arguments("diff command needs one or two revisions or times")
     rest = Rest(settings, HEAVY_S)
-    since, until = revision_or_time(settings, words[0]), revision_or_time(settings, words[1]) if words[1:] else 0
+    since, until = revisions.of_word(settings, words[0]), revisions.of_word(settings, words[1]) if words[1:] else 0
     found: Answer = {"differences": []}
     cursor: str | None = ""
     while cursor is not None:
@@ -195,7 +194,7 @@ def undo(settings: Settings, words: tuple[str, ...], to: str, prefix: bool, dry_
     wanted: Answer = {}
     if len(words) != 1:
         raise bad_arguments("undo command needs a revision or a key")
-    if revision := revision_or_time(settings, to, base=0):
+    if revision := revisions.of_word(settings, to, base=0):
         wanted |= {"to": revision, **field("prefix" if prefix else "key", os.fsencode(words[0]))}
     elif prefix:
         raise bad_arguments("undo --prefix needs --to with the revision or time to go back to")

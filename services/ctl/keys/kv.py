@@ -7,8 +7,6 @@ import sys
 import time
 from typing import Final
 
-import click
-
 from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
@@ -16,7 +14,7 @@ from quorate.client.ranges import FROM_KEY, prefix_range
 from quorate.ctl import go_text
 from quorate.ctl.commands import command
 from quorate.ctl.failures import BAD_ARGUMENTS, BAD_FEATURE, Failure, bad_arguments
-from quorate.ctl.flags import Switch, number, text
+from quorate.ctl.flags import Switch, number, rev_and_at, revision, text
 from quorate.ctl.output.simple import Simple
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
@@ -61,30 +59,23 @@ def put(
     Switch("--prefix", help="Get keys with matching prefix"),
     Switch("--from-key", help="Get keys that are greater than or equal to the given key using byte compare"),
     number("--limit", help="Maximum number of results"),
-    number("--rev", help="Specify the kv revision"),
-    click.Option(["--at"], help="Read the state at a time, such as 10m, 14:05 or 'yesterday 14:05'"),
+    *rev_and_at("Specify the kv revision"),
     text("--order", help="Order of results; ASCEND or DESCEND (ASCEND by default)"),
     text("--sort-by", help="Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
     Switch("--keys-only", help="Get only the keys"),
     Switch("--count-only", help="Get only the count"),
     Switch("--print-value-only", help='Only write values when using the "simple" output format'),
     text("--consistency", default="l", help="Linearizable(l) or Serializable(s)"),
-    number("--min-create-rev", help="Minimum create revision"),
-    number("--max-create-rev", help="Maximum create revision"),
-    number("--min-mod-rev", help="Minimum modification revision"),
-    number("--max-mod-rev", help="Maximum modification revision"),
+    revision("--min-create-rev", "Minimum create revision", is_start=True),
+    revision("--max-create-rev", "Maximum create revision"),
+    revision("--min-mod-rev", "Minimum modification revision", is_start=True),
+    revision("--max-mod-rev", "Maximum modification revision"),
     Switch("--stream", help="Read a large range in pieces (etcd 3.7)"),
 )
-def get(
-    settings: Settings, words: tuple[str, ...], print_value_only: bool, stream: bool, at: str | None, **flags: object
-) -> None:
+def get(settings: Settings, words: tuple[str, ...], print_value_only: bool, stream: bool, **flags: object) -> None:
     """Read a key or the range of keys [key, range_end)."""
     request = get_request(words, **flags)  # type: ignore[arg-type]
     printer = settings.printer()
-    if at is not None:
-        from quorate.ctl.keys import revisions  # HTTP and time zones are slow to import
-
-        request.revision = revisions.of_flags(settings, request.revision, at)
     if stream:
         answer = settings.run(lambda connection: collect(connection, request, settings.command_timeout))
     else:
@@ -178,11 +169,8 @@ def get_request(
     max_mod_rev: int,
     print_value_only: bool = False,
     stream: bool = False,
-    at: str | None = None,
 ) -> RangeRequest:
     """Build a read. `print_value_only` and `stream` do not change the request."""
-    if at is not None:
-        raise bad_arguments("`--at` cannot be used in a transaction: use `--rev`")
     if not words:
         raise bad_arguments("get command needs one argument as key and an optional argument as range_end")
     if keys_only and count_only:

@@ -12,7 +12,7 @@ from quorate.client.ranges import FROM_KEY, prefix_range
 from quorate.client.txn import Txn, delete, put
 from quorate.ctl.commands import command
 from quorate.ctl.failures import bad_arguments
-from quorate.ctl.flags import Switch, number, text
+from quorate.ctl.flags import Switch, number, rev_and_at, text
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings, complete, sign_in
 from quorate.proto.kv_pb2 import Event, KeyValue
@@ -29,7 +29,7 @@ TXN_BYTES: Final = 512 * 1024  # a member accepts 1.5 MiB by default
     text("--prefix", help="Key-value prefix to mirror"),
     text("--dest-prefix", help="destination prefix to mirror a prefix to a different prefix"),
     Switch("--no-dest-prefix", help="mirror key-values to the root of the destination cluster"),
-    number("--rev", help="Specify the kv revision to start to mirror"),
+    *rev_and_at("Specify the kv revision to start to mirror", is_start=True),
     number("--max-txn-ops", default=TXN_OPS, help="Maximum number of operations permitted in a transaction"),
     text("--dest-cert", help="certificate for the destination, PEM"),
     text("--dest-key", help="key of that certificate, PEM"),

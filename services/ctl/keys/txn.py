@@ -3,13 +3,15 @@
 import os
 import re
 import sys
-from typing import Final
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
 
 import click
 
 from quorate.client import methods
 from quorate.ctl import go_text
-from quorate.ctl.commands import command
+from quorate.ctl.commands import command, with_revisions
 from quorate.ctl.failures import INVALID_INPUT, Failure, bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.keys import kv
@@ -51,10 +53,11 @@ def txn(settings: Settings, words: tuple[str, ...], interactive: bool) -> None:
             line(prompt)
         return _lines()
 
+    resolve = partial(with_revisions, settings)
     request = rpc.TxnRequest(
         compare=[comparison(text) for text in part("compares:")],
-        success=[operation(text) for text in part("success requests (get, put, del):")],
-        failure=[operation(text) for text in part("failure requests (get, put, del):")],
+        success=[operation(text, resolve) for text in part("success requests (get, put, del):")],
+        failure=[operation(text, resolve) for text in part("failure requests (get, put, del):")],
     )
     printer = settings.printer()
     printer.txn(settings.call(methods.TXN, request, unlimited=True))
@@ -104,8 +107,8 @@ def _compare(text: str, target: str, key: str, operator: str, value: str) -> Com
     return made
 
 
-def operation(text: str) -> RequestOp:
-    """Parse a request; Failure with status 3 if it is malformed."""
+def operation(text: str, resolve: Callable[[dict[str, Any]], dict[str, Any]]) -> RequestOp:
+    """Parse a request; Failure with status 3 if it is malformed. `resolve` replaces the times among its flags."""
     words = [_plain(word) for word in WORD.findall(text)]
     invalid = f"invalid txn request: {text}"
     if not words:
@@ -115,7 +118,7 @@ def operation(text: str) -> RequestOp:
             case "put":
                 return RequestOp(request_put=kv.put_request(**kv.put.read(words[1:])))
             case "get":
-                return RequestOp(request_range=kv.get_request(**kv.get.read(words[1:])))
+                return RequestOp(request_range=kv.get_request(**resolve(kv.get.read(words[1:]))))
             case "del":
                 return RequestOp(request_delete_range=kv.delete_request(**kv.delete.read(words[1:])))
             case _:

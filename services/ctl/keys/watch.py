@@ -16,9 +16,9 @@ from quorate.client.errors import CompactedError, EtcdError
 from quorate.client.ranges import prefix_range
 from quorate.client.watching import AsyncWatch
 from quorate.ctl import children, go_text
-from quorate.ctl.commands import command
+from quorate.ctl.commands import command, with_revisions
 from quorate.ctl.failures import ERROR, INTERRUPTED, INVALID_INPUT, Failure, bad_arguments
-from quorate.ctl.flags import Switch, number
+from quorate.ctl.flags import Switch, rev_and_at
 from quorate.ctl.output.printers import Printer, name_of
 from quorate.ctl.settings import Settings
 from quorate.node.process.default_signals import end_on_signals
@@ -59,7 +59,7 @@ def parse_order(words: tuple[str, ...], prefix: bool, rev: int, prev_kv: bool, p
     "[key] [range_end] [-- command arg ...]",
     Switch("-i", "--interactive", help="Interactive mode"),
     Switch("--prefix", help="Watch on a prefix if prefix is set"),
-    number("--rev", help="Revision to start watching"),
+    *rev_and_at("Revision to start watching", is_start=True),
     Switch("--prev-kv", help="get the previous key-value pair before the event happens"),
     Switch("--progress-notify", help="get periodic watch progress notification from server"),
     keeps_dashes=True,
@@ -72,7 +72,7 @@ def watch(settings: Settings, words: tuple[str, ...], interactive: bool, **flags
     """
     printer = settings.printer()
     if interactive:
-        settings.follow(lambda client: _with_children(_run_interactive(client, printer)))
+        settings.follow(lambda client: _with_children(_run_interactive(settings, client, printer)))
         return
     one = parse_order(words, **flags)  # type: ignore[arg-type]
 
@@ -130,10 +130,10 @@ def _quoted(program: tuple[str, ...]) -> str:
     return f"[{' '.join(go_text.quote(os.fsencode(word)) for word in program)}]"
 
 
-async def _run_interactive(client: AsyncClient, printer: Printer) -> None:
+async def _run_interactive(settings: Settings, client: AsyncClient, printer: Printer) -> None:
     followers: list[asyncio.Task[None]] = []
     try:
-        await _read_orders(client, printer, followers)
+        await _read_orders(settings, client, printer, followers)
     finally:
         for follower in followers:
             follower.cancel()
@@ -141,13 +141,15 @@ async def _run_interactive(client: AsyncClient, printer: Printer) -> None:
     raise Failure("error reading watch request line: EOF", INVALID_INPUT)
 
 
-async def _read_orders(client: AsyncClient, printer: Printer, followers: list[asyncio.Task[None]]) -> None:
+async def _read_orders(
+    settings: Settings, client: AsyncClient, printer: Printer, followers: list[asyncio.Task[None]]
+) -> None:
     watchers: list[AsyncWatch] = []
     while text := await asyncio.to_thread(sys.stdin.buffer.readline):
         shown = text.decode(errors="surrogateescape").rstrip("\n")
         match _tokens(shown):
             case ["watch", *rest]:
-                one = _parse_line(rest)
+                one = _parse_line(settings, rest)
                 if one is not None:
                     watchers.append(_opened(client, one))
                     followers.append(asyncio.create_task(_follow(watchers[-1], one, printer)))
@@ -158,9 +160,9 @@ async def _read_orders(client: AsyncClient, printer: Printer, followers: list[as
                 print(f"Invalid command {shown} (only support watch)", file=sys.stderr, flush=True)
 
 
-def _parse_line(tokens: list[str]) -> WatchOrder | None:
+def _parse_line(settings: Settings, tokens: list[str]) -> WatchOrder | None:
     try:
-        flags = watch.read(tokens)
+        flags = with_revisions(settings, watch.read(tokens))
         flags.pop("interactive")
         return parse_order(**flags)
     except (Failure, click.ClickException) as wrong:

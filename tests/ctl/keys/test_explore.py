@@ -162,6 +162,11 @@ def test_a_time_from_the_history_serves_as_a_revision(ctl, endpoint, capfdbinary
     printed = capfdbinary.readouterr()
     assert (b"timed/a\nold\n", f"{times.describe(then)} is revision {revision}.\n".encode()) == printed
     assert ["~", "timed/a", "old", "new"] == ctl("diff", then.isoformat(), "now", "--values").split()
+    assert "" == ctl("get", "timed/a", "--max-mod-rev", then.isoformat())
+    assert "timed/a\nnew\n" == ctl("get", "timed/a", "--min-mod-rev", then.isoformat())
+    watch = "watch", "timed/a", "--at", then.isoformat(), "--endpoints", endpoint, "--", "false"
+    assert (1, b"PUT\ntimed/a\nnew\n") == (quoratectl.run(watch), capfdbinary.readouterr().out)
+    assert f"compacted revision {revision}\n" == ctl("compaction", then.isoformat())
     ctl("undo", "--to", then.isoformat(), "timed/a")
     assert "old\n" == ctl("get", "timed/a", "--at", "now", "--print-value-only")
 
@@ -173,6 +178,8 @@ def test_a_time_from_the_history_serves_as_a_revision(ctl, endpoint, capfdbinary
         (("get", "k", "--at", ""), "is not a time"),
         (("get", "k", "--at", "1m", "--rev", "2"), "choose one"),
         (("diff", "yesterday"), "whole day"),
+        (("compaction", "2026-03-01"), "whole day"),
+        (("watch", "k", "--rev", "yesterday"), "whole day"),
         (("undo", "k", "--to", "01/02/2026 14:05"), "order of day and month"),
     ],
 )

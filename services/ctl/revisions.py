@@ -13,24 +13,15 @@ from quorate.ctl.settings import Settings
 from quorate.node import times
 
 
-def revision_or_time(settings: Settings, word: str, base: int = 10) -> int:
+def of_word(settings: Settings, word: str, base: int = 10) -> int:
     """The revision that a word names: a number is a revision, and any other word is a time."""
     try:
         return go_text.parse_int(word, base)
     except ValueError:
-        return _at_time(settings, word)
+        return at_time(settings, word)
 
 
-def of_flags(settings: Settings, rev: int, at: str | None) -> int:
-    """The revision that `--rev` or `--at` names; 0 without both."""
-    if at is None:
-        return rev
-    if rev:
-        raise bad_arguments("`--rev` and `--at` cannot be set at the same time, choose one")
-    return _at_time(settings, at)
-
-
-def _at_time(settings: Settings, text: str) -> int:
+def at_time(settings: Settings, text: str) -> int:
     """The revision at a time, which is in the zone of this machine unless it names one.
 
     A time such as `10m` is counted on the member's clock, as the times of changes are.
