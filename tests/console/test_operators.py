@@ -81,14 +81,14 @@ def test_a_user_with_one_prefix_sees_her_own_and_no_other_buttons(browser: Brows
         "keys/key/motd/history": ("What revision", ["New key", "Copy name"]),
         "leases": ("root", ["End lease"]),
         "keys/folder/": ("hello", ["New key"]),
-        "cluster": ("Written most", ["app/", "Refresh"]),
+        "cluster": ("Written most", ["Examine all members", "app/", "Refresh"]),
         "access": ("You may write", []),
     }
     for place, (text, buttons) in screens.items():
         page.goto(f"{base}/console/#/{place}")
         main = page.locator("main")
         expect(main).to_contain_text(text)
-        expect(main.locator("button:visible:not(.history .link)"), place).to_have_text(buttons)
+        expect(main.locator("button:visible:not(.history .link, .advice *)"), place).to_have_text(buttons)
         assert "bank" not in page.content(), place
     visitor.close()
 

@@ -30,7 +30,7 @@ export function Folder({ name, me, changed }) {
     <div class="actions">
       ${data && html`<p class="big">${t("keysBelow", { n: data.total })}</p>`}<span class="space"></span>
       <a class="button" href=${`#/changes//${name}`}>${t("followChanges")}</a>
-      ${data?.total > 0 && html`<button type="button" onClick=${() => setTransfer(() => ExportKeys)}>${t("export")}</button>`}
+      ${data?.total > 0 && !data.partial && html`<button type="button" onClick=${() => setTransfer(() => ExportKeys)}>${t("export")}</button>`}
       ${data && me.mayWriteFolder(name) && html`<button type="button" onClick=${() => setTransfer(() => ImportKeys)}>${t("import")}</button>
         <button type="button" onClick=${() => setRestores(true)}>${t("restoreAsOf")}</button>
         ${name && data.total > 0 && html`<button type="button" class="danger quiet" onClick=${() => setDeletes(true)}>${t("deleteFolder")}</button>`}`}

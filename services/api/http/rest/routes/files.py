@@ -37,6 +37,7 @@ STEPS_MAX: Final = 2 * KEYS_MAX + 100  # a map takes two for each key; a file ma
 EXPANSION_MAX: Final = 4  # of the largest body; aliases of YAML repeat a value
 NAME_CHARACTERS_MAX: Final = 60
 UNKNOWN_OUTCOMES: Final = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
+EXPORT: Final = {"schema": {"type": "object"}}
 TEXT: Final = {"schema": {"type": "string"}}
 
 router = api_router("Keys")
@@ -69,7 +70,7 @@ class Imported(Model):
     responses={
         200: {
             "description": "The file. After a later error, the connection ends before it.",
-            "content": {"application/json": TEXT, "application/yaml": TEXT},
+            "content": {"application/json": EXPORT, "application/yaml": EXPORT},
         }
     },
 )
