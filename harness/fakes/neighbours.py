@@ -171,6 +171,7 @@ class FakeApi(Neighbour):
         self.refusals: list[tuple[int, int]] = []  # (chunk, error id)
         self.replies: dict[int, tuple[int, bytes]] = {}
         self.stats: list[bytes] = []
+        self.limits = b""  # the latest LIMITS
         self._writes: dict[bytes, bytes] = {}  # chunks by their header; their clients wait for ever
         self._chunk = 0
         self._call = 0
@@ -188,6 +189,8 @@ class FakeApi(Neighbour):
                 self.replies[number] = (error_id, body[CLUSTER_REPLY.size :])
             case Kind.METRICS:
                 self.stats.append(body)
+            case Kind.LIMITS:
+                self.limits = body
             case Kind.WANTED:
                 channel.send(Kind.WANTED, self._writes[body])
                 self.flush()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import time
 from collections.abc import Awaitable, Callable
-from functools import cache
+from functools import cache, partial
 from random import Random
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
@@ -13,12 +13,14 @@ from urllib.parse import urlsplit
 from quorate.api.calls.counters import Outcomes
 from quorate.api.calls.dispatch import CallLimits, Calls
 from quorate.api.calls.identities import Callers
+from quorate.api.calls.limiter import Limiter
 from quorate.api.calls.node_view import Report
 from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.stamps import Stamper
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.api.calls.watches import Watches
+from quorate.api.clients.desk import Desk
 from quorate.api.concurrency.election import Election
 from quorate.api.concurrency.lock import Lock
 from quorate.api.concurrency.recipes import Recipes
@@ -27,6 +29,7 @@ from quorate.api.credentials.token_settings import parse_auth_token
 from quorate.api.http.asgi import App, OnDemand
 from quorate.api.http.front import Front, MetricsFront
 from quorate.api.http.gateway.application import Gateway
+from quorate.api.http.metering import Metered
 from quorate.api.http.probes import Probes
 from quorate.api.http2.limits import Limits
 from quorate.api.metrics.activity import Sampler
@@ -42,7 +45,7 @@ from quorate.api.v3rpc.maintenance import Maintenance
 from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.watch import Watch
 from quorate.node import logs
-from quorate.node.places import CALLS_SOCKET, LEDGER_FILE
+from quorate.node.places import ALLOWANCES_FILE, CALLS_SOCKET, LEDGER_FILE
 from quorate.node.process import board, lifecycle
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
@@ -106,7 +109,8 @@ def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
     routes = {method: route for service in services for method, route in service.routes().items()}
     streaming = (kv, watch, lease, election, maintenance, health)
     streams = {method: route for service in streaming for method, route in service.streams().items()}
-    return Calls(ring, routes, streams, callers)
+    limiter = Limiter(ring.now, config.run_path / ALLOWANCES_FILE if config.api_workers > 1 else None)
+    return Calls(ring, routes, streams, callers, limiter)
 
 
 def make_tokens(config: Config) -> JsonWebTokens | None:
@@ -145,10 +149,11 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
 
     @cache
     def metrics() -> Metrics:
-        from quorate.api.metrics.exposition import CallMetrics, Metrics, ProbeMetrics, WatchMetrics
+        from quorate.api.metrics.exposition import CallMetrics, ClientMetrics, Metrics, ProbeMetrics, WatchMetrics
 
         collectors = CallMetrics(calls.tallies, server.traffic), ProbeMetrics(outcomes), WatchMetrics(watches)
-        return Metrics(feature_states(config.feature_gates), *collectors, *filter(None, [expiry]))
+        of_clients = ClientMetrics(server.clients, calls.limiter)
+        return Metrics(feature_states(config.feature_gates), *collectors, of_clients, *filter(None, [expiry]))
 
     outcomes = Outcomes()
     server = GrpcServer(calls, limits_of(config))
@@ -164,6 +169,7 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
     gateway = Gateway(calls, message_bytes_max) if config.enable_grpc_gateway else None
     other_workers = OtherWorkers(ring, lifecycle.worker_number(), config.api_workers, lambda: metrics().text())
     this_node = ThisNode(ring, calls, other_workers)
+    desk = Desk(ring, calls, this_node, server.clients, lifecycle.worker_number(), config.api_workers)
     Sampler(ring, lifecycle.worker_number())
     if config.enable_v2 and lifecycle.worker_number() == 0:
         warn_of_v2(ring, calls)
@@ -192,6 +198,7 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
             config.run_path,
             config=config,
             v2_is_open=v2_is_open if config.enable_v2 else None,
+            desk=desk,
         )
         return make_pages(services, config.enable_grpc_gateway, with_profiles=config.enable_pprof)
 
@@ -204,8 +211,15 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
         this_node, outcomes, make_scrape(config, this_node, metrics), OnDemand("quorate.api.http.pages", make_pages)
     )
     v2 = OnDemand("quorate.api.http.v2.assembly", make_v2) if config.enable_v2 else None
+    metered = partial(Metered, calls, server.clients)
     front = Front(
-        gateway, pages, config.cors, config.host_whitelist, lambda: calls.callers.state.enabled, names_of(config), v2
+        metered("gateway", gateway) if gateway else None,
+        metered("http", pages),
+        config.cors,
+        config.host_whitelist,
+        lambda: calls.callers.state.enabled,
+        names_of(config),
+        metered("v2", v2) if v2 else None,
     )
     return Listener(server, HttpServer(front), HttpServer(MetricsFront(pages)))
 

@@ -11,6 +11,7 @@ from quorate.consensus.cluster.attributes import AttributePublisher, Gate
 from quorate.consensus.cluster.calls import Calls, Reports
 from quorate.consensus.cluster.handover import Facts, Fitness, Resignation
 from quorate.consensus.cluster.inquiries import Inquiries
+from quorate.consensus.cluster.workers import Workers
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Network, Times
 from quorate.consensus.loop.storage_stream import Disk
@@ -27,7 +28,7 @@ from quorate.consensus.recovery.replacement import Replacing
 from quorate.consensus.start.bootstrap import Start
 from quorate.node.settings.config import Config
 from quorate.wire import levels, system
-from quorate.wire.messages import Kind
+from quorate.wire.messages import ClusterOp, Kind
 from quorate.wire.sockets import Channel, Endpoint
 
 
@@ -87,6 +88,7 @@ class LocalMember:
         reports = Reports(lambda: stream.applied_index, self._problems, host.traffic, driver.snapshots.send)
         self.gate = Gate(replica)
         self.calls = Calls(replica, rules, self.gate, driver.reads, driver.direct_reads, reports)
+        self._workers = Workers(replica, endpoint)
         self.inquiries = Inquiries(loop, replica, stream.channel, self.calls.perform, driver.membership_currency)
         self.replacing = Replacing(loop, replica, self.calls)
         self.rejoining = Rejoining(replica, stream, self.calls, directory)
@@ -102,6 +104,8 @@ class LocalMember:
         match kind:
             case Kind.CLUSTER_CALL:
                 self.calls.on_call(channel, body)
+            case Kind.CLIENTS:
+                self._workers.relay(body)
             case Kind.METRICS_READ:
                 self._host.read_metrics(partial(channel.send, Kind.METRICS, body))
             case Kind.RESULTS:
@@ -110,7 +114,9 @@ class LocalMember:
                 raise AssertionError(f"message {kind} is not for consensus")
 
     def on_peer_message(self, message: Call | CallReply | ConditionMessage) -> None:
-        if isinstance(message, Call | CallReply):
+        if isinstance(message, Call) and message.op == ClusterOp.CLIENTS:
+            self._workers.deliver(message.from_id, message.body)
+        elif isinstance(message, Call | CallReply):
             self.calls.on_peer_call(message)
         else:
             self._resignation.receive(message, system.clock.monotonic())
@@ -130,6 +136,7 @@ class LocalMember:
             self._host.on_removed()
 
     def _advance(self, now: float) -> None:
+        self._workers.report_limits()  # before the answer to a change of them
         self.calls.check_waiting(now)
         self.gate.log_too_old()
         self._publisher.propose_missing(now)

@@ -12,10 +12,11 @@ import { SCREENS, go, route } from "./route.js";
 import { Keys } from "./screens/keys.js";
 import { Changes } from "./screens/changes.js";
 import { Cluster } from "./screens/cluster.js";
+import { Clients } from "./screens/clients.js";
 import { Leases } from "./screens/leases.js";
 import { Access } from "./screens/access.js";
 
-const VIEWS = { keys: Keys, changes: Changes, cluster: Cluster, leases: Leases, access: Access };
+const VIEWS = { keys: Keys, changes: Changes, cluster: Cluster, clients: Clients, leases: Leases, access: Access };
 const COLOURS = ["auto", "light", "dark"];
 const stored = (name, otherwise) => localStorage.getItem(`quorate-${name}`) ?? otherwise;
 const store = (name, value) => localStorage.setItem(`quorate-${name}`, value);

@@ -2,7 +2,7 @@
 
 import { canonical } from "./names.js";
 
-export const SCREENS = ["keys", "changes", "cluster", "leases", "access"];
+export const SCREENS = ["keys", "changes", "cluster", "clients", "leases", "access"];
 
 export function route() {
   const [screen, kind = "", name = "", part = ""] = location.hash.slice(2).split("/");

@@ -50,6 +50,11 @@ SECTIONS: Final = {  # heading of the help -> command -> (module:attribute, one 
         "move-leader": ("quorate.ctl.admin.maintenance:move_leader", "Hands leadership to another member"),
         "snapshot": ("quorate.ctl.admin.snapshot:snapshot", "Saves a backup of a member's database"),
     },
+    "Commands about clients": {
+        "clients": ("quorate.ctl.admin.clients:clients", "Lists the clients of all members, the busiest first"),
+        "disconnect": ("quorate.ctl.admin.clients:disconnect", "Closes the connections of a client"),
+        "limit": ("quorate.ctl.admin.clients:limit", "Limits the calls and bytes a second of a user"),
+    },
     "Concurrency commands": {
         "elect": ("quorate.ctl.keys.lock:elect", "Takes part in a leader election or observes it"),
         "lock": ("quorate.ctl.keys.lock:lock", "Takes a named lock"),
@@ -71,7 +76,9 @@ SECTIONS: Final = {  # heading of the help -> command -> (module:attribute, one 
 COMMANDS: Final = {name: path for section in SECTIONS.values() for name, path in section.items()}
 
 cli = LazyGroup(PROGRAM, sections=SECTIONS, help="A command line client for Quorate and etcd.")
-cli.own = frozenset(SECTIONS["Exploring commands"] | SECTIONS["Commands for files of keys"])
+cli.own = frozenset(
+    SECTIONS["Exploring commands"] | SECTIONS["Commands for files of keys"] | SECTIONS["Commands about clients"]
+)
 
 
 def main() -> None:

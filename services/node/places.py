@@ -24,6 +24,7 @@ BACKUP_SOCKET: Final = "backup.sock"  # in the run directory: socket of the back
 BACKUP_STATE_FILE: Final = "backup.json"  # in the run directory: the last report of the backup process
 SIGHTINGS_FILE: Final = "backup.seen"  # in the run directory: the times of revisions that are not shipped yet
 LEDGER_FILE: Final = "counters.json"  # in the run directory: the counts of processes that have ended
+ALLOWANCES_FILE: Final = "api.allowances"  # in the run directory: the use of the limits, shared by the api workers
 RENDERED_FILE: Final = "config.json"  # in the run directory
 LOCK_FILE: Final = "lock"  # in the run directory, locked while the node runs
 ADOPTION: Final = "adoption"  # in the data directory, while a directory of etcd is converted

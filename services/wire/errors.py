@@ -304,6 +304,10 @@ UNKNOWN_ALARM = EtcdError(
 TOO_OLD_MEMBER = EtcdError(  # `wire.levels.objection` has the text that names the member
     140, "TOO_OLD_MEMBER", "quorate: a member is too old for this call: upgrade all members", Code.FAILED_PRECONDITION
 )
+LIMIT_NOT_FOUND = EtcdError(141, "LIMIT_NOT_FOUND", "quorate: this user has no limit", Code.NOT_FOUND)
+TOO_MANY_LIMITS = EtcdError(
+    142, "TOO_MANY_LIMITS", "quorate: too many users have a limit: remove one first", Code.FAILED_PRECONDITION
+)
 
 CATALOGUE: Final = {
     definition.id: definition for definition in list(globals().values()) if isinstance(definition, EtcdError)

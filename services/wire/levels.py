@@ -25,12 +25,13 @@ class Feature(NamedTuple):
     allows: str
 
 
-SINCE: Final = {1: "0.2.0"}  # level -> first version that knows it
+SINCE: Final = {1: "0.2.0", 2: "0.3.0"}  # level -> first version that knows it
 KNOWN: Final = max(SINCE)
 NUMBER_MAX: Final = 255  # one byte on a local socket
 
 V2_STORE: Final = Feature(1, "commands of etcd's v2 API in the log")
 WHO_AND_WHEN: Final = Feature(1, "the user and the time of a change, beside its command in the log")
+LIMITS: Final = Feature(2, "limits of users in the log and in the membership")
 
 
 @dataclass(frozen=True, slots=True)

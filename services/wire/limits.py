@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-LIMITS_MAX: Final = 1_000  # users with a limit; all limits are part of each snapshot's description
+LIMITS_MAX: Final = 256  # users with a limit; all limits are part of each snapshot's description
 USER_LETTERS_MAX: Final = 128  # twice as many as a certificate's common name may have
 RATE_MAX: Final = 10**12
 
@@ -31,9 +31,9 @@ def pack(limits: Limits) -> bytes:
     return json.dumps({"limits": limits, "id": 0}).encode()
 
 
-def unpack(payload: bytes) -> Limits | None:
-    """Decode the result of `pack`. None for an entry of another content, ValueError for wrong limits."""
-    return from_fields(json.loads(payload)["limits"]) if payload.startswith(b'{"limits"') else None
+def unpack(payload: bytes) -> Limits:
+    """Decode the result of `pack` in a message of this member."""
+    return from_fields(json.loads(payload)["limits"])
 
 
 def from_fields(fields: object) -> Limits:
@@ -44,7 +44,7 @@ def from_fields(fields: object) -> Limits:
         is_pair = isinstance(rates, list) and len(rates) == len(NO_LIMIT)
         if not (is_pair and all(type(rate) is int and 0 <= rate <= RATE_MAX for rate in rates)):
             raise ValueError(f"not a limit: {rates!r}")
-        if not 0 < len(user.encode().decode()) <= USER_LETTERS_MAX:
+        if not 0 < len(user) <= USER_LETTERS_MAX:
             raise ValueError(f"not a user: {user!r}")
     return {user: Limit(*rates) for user, rates in fields.items()}
 

@@ -31,6 +31,8 @@ last column says how the neighbours recover.
 | AUTH          | storage → api                    | sent with every hello of storage and at every change              |
 | DIRECT        | consensus ↔ storage → api        | a restarted storage has no permission until consensus grants one  |
 | DIRECT_READ   | api → storage → api              | api retries through consensus                                     |
+| LIMITS        | consensus → api                  | sent to each new worker and at every change, from their level on  |
+| CLIENTS       | api → consensus → api            | the operator reads that a member did not answer                   |
 
 A *command* is one client request in its protobuf bytes with a small header. A *chunk* holds the commands that one api
 worker sent during one turn of its loop. An entry of the Raft log is a row of chunks. `consensus` never decodes a chunk.
@@ -92,6 +94,8 @@ class Kind(IntEnum):
     RESULT_PART = 29  # ResultPart: a piece of a large answer, so that small ones need not wait for all of it
     WANTED = 32  # to api the header of a chunk that had to wait; back the chunk without its abandoned commands
     DROP_RESULT = 33  # to storage the head of a RESULT_PART: no client waits for the rest of this answer
+    LIMITS = 34  # wire.limits: all limits of users
+    CLIENTS = 35  # CLIENTS: between the api workers of any two members; see `api.clients.desk`
 
 
 class EntryKind(IntEnum):
@@ -347,6 +351,7 @@ SNAPSHOT_POSITION: Final = Struct("<QQ")  # log index and term of the snapshot; 
 DIRECT: Final = Struct("<IQQ")  # incarnation of consensus, number, log index that must be applied (0: withdrawn)
 YES, NO = b"\1", b"\0"  # the bodies of WATCH_IDLE, and of DIRECT to api
 DIRECT_REFUSED: Final = Struct("<QI")  # chunk number, worker incarnation
+CLIENTS: Final = Struct("<Q")  # the member that gets the message, or that it came from; then the message
 CLUSTER_CALL: Final = Struct("<QB")  # request number of the worker, ClusterOp; then the protobuf request
 CLUSTER_REPLY: Final = Struct("<QB")  # request number, error id; then the protobuf response (or the error's own text)
 
@@ -369,6 +374,8 @@ class ClusterOp(IntEnum):
     )
     LEVEL = 11  # one byte: raise the cluster to this level of features (wire.levels), unless it has it
     TRAFFIC = 12  # for the v2 API of the same node; the answer is a google.protobuf.StringValue with JSON
+    LIMIT = 13  # wire.limits: a change of limits; the answer is empty
+    CLIENTS = 14  # between members only, not answered: the message of a Kind.CLIENTS
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,6 +25,7 @@ SCREENS = {
     "history": ("#/keys/key/app%2Fprod%2Fnginx/history", "pre.diff"),
     "changes": ("#/changes", "[role=option]"),
     "cluster": ("#/cluster", ".graph"),
+    "clients": ("#/clients", "tbody td"),
     "leases": ("#/leases", "tbody td"),
     "access": ("#/access", ".notice, td"),
 }

@@ -11,7 +11,9 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from quorate.api.calls.counters import REQUESTS, Outcomes, Tally, Traffic
+from quorate.api.calls.limiter import Limiter
 from quorate.api.calls.watches import Watches
+from quorate.api.clients.lines import Clients
 from quorate.node.settings.features import FEATURE_GATES
 from quorate.proto.methods import METHODS
 from quorate.wire.errors import Code
@@ -71,6 +73,22 @@ class WatchMetrics(Collector):
         yield GaugeMetricFamily(f"{of}_slow_watcher_total", "Watchers that are catching up.", census.behind)
         yield GaugeMetricFamily(f"{of}_pending_events_total", "Responses that clients have not read.", census.pending)
         yield CounterMetricFamily(f"{of}_events", "Events sent to watchers.", self._watches.events_sent)
+
+
+class ClientMetrics(Collector):
+    """Refusals by limits and disconnects. No label names a user, as /metrics needs no login."""
+
+    def __init__(self, clients: Clients, limiter: Limiter) -> None:
+        self._clients = clients
+        self._limiter = limiter
+
+    def collect(self) -> Iterable[Metric]:
+        refused = CounterMetricFamily("quorate_limit_refused", "Calls above the limit of a user.", labels=("rate",))
+        for rate, calls in self._limiter.refused.items():
+            refused.add_metric((rate,), calls)
+        yield refused
+        closed = self._clients.disconnected
+        yield CounterMetricFamily("quorate_client_disconnects", "Connections that an operator closed.", closed)
 
 
 class NetworkBytes(Collector):

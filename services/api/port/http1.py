@@ -21,6 +21,7 @@ import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
+from quorate.api.clients.lines import Line
 from quorate.api.http.asgi import App, Message, Receive, Scope, Send, ends_with_client
 
 HEAD_BYTES_MAX: Final = 64 * 1024  # request line and headers; as much as on HTTP/2
@@ -46,6 +47,10 @@ class Http1(HttpToolsProtocol):
     _head_timer: asyncio.TimerHandle | None = None
     _earlier: tuple[RequestResponseCycle, ...] = ()  # unanswered requests before the newest
     _writing: asyncio.Task[None] | None = None  # runs an unanswered request that ends with its client
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self.app_state["line"] = Line(transport)
 
     def data_received(self, data: bytes) -> None:
         self._unset_keepalive_if_required()

@@ -1,4 +1,4 @@
-"""Cluster calls: member list, status, leader transfer, membership changes.
+"""Cluster calls: member list, status, leader transfer, membership changes, limits of users.
 
 Only the leader checks and proposes a change. Another member forwards the call to the leader and returns the answer. A
 call that has to wait registers a condition. Conditions are checked at every tick and whenever the membership changes,
@@ -26,7 +26,7 @@ from quorate.consensus.peers.frames import Call, CallReply
 from quorate.consensus.raft.messages import NOBODY, ConfChange, ConfChangeKind, EntryKind, Refusal
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
-from quorate.wire import errors, levels, system
+from quorate.wire import errors, levels, limits, system
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import CLUSTER_CALL, CLUSTER_REPLY, ClusterOp, Kind
 from quorate.wire.sockets import Channel
@@ -136,7 +136,7 @@ class Calls:
             if replica.is_leader:
                 log.info("a member needs an image", member_id=f"{message.from_id:x}")
                 self._reports.send_snapshot(message.from_id, int.from_bytes(message.body[:INDEX_BYTES], "little"))
-        elif message.op not in _OPS:
+        elif message.op not in _OPS or message.op == ClusterOp.LIMIT:
             reply(errors.MALFORMED_REQUEST)
         elif replica.is_leader:
             self.perform(ClusterOp(message.op), message.body, reply)
@@ -172,12 +172,14 @@ class Calls:
                 self._move_leader(rpc.MoveLeaderRequest.FromString(body).targetID, answer)
             case ClusterOp.VERSION:
                 answer(rpc.DowngradeResponse(version=self._replica.membership.cluster_version))
-            case ClusterOp.SNAPSHOT:
+            case ClusterOp.SNAPSHOT | ClusterOp.CLIENTS:
                 answer(errors.MALFORMED_REQUEST)
             case ClusterOp.TRAFFIC:
                 answer(StringValue(value=self._reports.traffic()))
             case ClusterOp.LEVEL:
                 self._raise_level(body, answer)
+            case ClusterOp.LIMIT:
+                self._change_limit(body, answer)
             case ClusterOp.DOWNGRADE:
                 answer(self._downgrade(rpc.DowngradeRequest.FromString(body)))
             case _:
@@ -238,6 +240,36 @@ class Calls:
         if not version:
             raise CallFailed(errors.CLUSTER_VERSION_UNAVAILABLE)
         raise CallFailed(errors.INVALID_DOWNGRADE_TARGET_VERSION)
+
+    def _change_limit(self, body: bytes, answer: Answer) -> None:
+        """Propose the limit of one user, and answer when this member has applied it. The worker has raised the level.
+
+        The present limits are read behind a read index: outdated ones could equal the wanted one.
+        """
+        replica = self._replica
+        ((user, wanted),) = limits.unpack(body).items()
+
+        def is_changed() -> bool:
+            done = replica.membership.limits.get(user, limits.NO_LIMIT) == wanted
+            if done:
+                answer(StringValue())
+            return done
+
+        def propose() -> None:
+            present = replica.membership.limits
+            if user not in present and wanted == limits.NO_LIMIT:
+                answer(errors.LIMIT_NOT_FOUND)
+            elif user not in present and len(present) >= limits.LIMITS_MAX:
+                answer(errors.TOO_MANY_LIMITS)
+            elif is_changed():
+                return
+            elif (refusal := replica.core.propose(body, kind=EntryKind.ATTR)) is not None:
+                answer(errors.NO_LEADER if refusal is Refusal.NO_LEADER else errors.TOO_MANY_REQUESTS)
+            else:
+                self._wait(is_changed, answer, replica.times.request_s, errors.TIMEOUT)
+
+        self._reads.when_current(propose, system.clock.monotonic())
+        replica.schedule()
 
     # --- the leader ---
 

@@ -1,8 +1,8 @@
 """The members of the cluster (ids, names, urls, learners, removed ids) and their changes by log entries. Pure.
 
 A CONF entry of the log names the whole resulting set of members. Its context describes the new member, if any. An
-ATTRIBUTES entry changes the name or urls of a member, or the cluster version. Both take effect when committed, on every
-member at the same index, so a membership is always "as of index i".
+ATTRIBUTES entry changes the name or urls of a member, the cluster version, or limits of users. Both take effect when
+committed, on every member at the same index, so a membership is always "as of index i".
 """
 
 from __future__ import annotations
@@ -18,8 +18,9 @@ import google_crc32c
 
 from quorate.consensus.raft.confchange import decode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind
-from quorate.wire import levels
+from quorate.wire import levels, limits
 from quorate.wire.levels import Level
+from quorate.wire.limits import Limits
 
 _FORMAT: Final = 1
 KEPT: Final = 1024  # changes while a snapshot is written; a member that waits for it causes one change a second
@@ -95,6 +96,7 @@ class Membership:
     removed: frozenset[int] = frozenset()  # these ids are never reused
     cluster_version: str = ""
     level: Level = levels.LOWEST  # of the features that entries after `level.index` may use
+    limits: Limits = field(default_factory=dict)  # of users (ADR 16)
 
     @classmethod
     def founded(cls, members: Sequence[Member]) -> Membership:
@@ -126,6 +128,8 @@ class Membership:
         if (level := levels.unpack(payload, index)) is not None:
             return replace(self, index=index, level=level if level.number > self.level.number else self.level)
         fields = json_object(payload)
+        if "limits" in fields:
+            return replace(self, index=index, limits=limits.changed(self.limits, limits.from_fields(fields["limits"])))
         if "clusterVersion" in fields:
             return replace(self, index=index, cluster_version=str(fields["clusterVersion"]))
         try:
@@ -246,6 +250,7 @@ def membership_json(membership: Membership) -> dict[str, Any]:
         "removed": sorted(membership.removed),
         "clusterVersion": membership.cluster_version,
         "level": [membership.level.number, membership.level.since, membership.level.index],
+        **({"limits": membership.limits} if membership.limits else {}),
     }
 
 
@@ -263,6 +268,7 @@ def membership_from_json(fields: dict[str, Any]) -> Membership:
             frozenset(_numbers(fields["removed"])),
             str(fields["clusterVersion"]),
             levels.from_fields(fields.get("level", [0, "", 0])),  # version 0.1.0 has none
+            limits.from_fields(fields.get("limits", {})),
         )
     except (KeyError, TypeError) as error:
         raise ValueError("not a membership") from error

@@ -62,7 +62,8 @@ class RoundTrips:
 def traffic_json(peers: Peers, round_trips: RoundTrips, received_appends: int, syncs: Buckets) -> str:
     """JSON with `received` and `sent` (messages with log entries), `followers` by id, and the ids of `removed` members.
 
-    `syncs` and `sync_s` are the number and the total duration of the log's syncs.
+    `syncs` and `sync_s` are the number and the total duration of the log's syncs. `levels` has the level of features
+    that each other member knows, or null while it is not connected.
 
     A follower's latency is the kernel's estimate of the round trip. etcd measures how long it writes to the socket.
     """
@@ -80,6 +81,7 @@ def traffic_json(peers: Peers, round_trips: RoundTrips, received_appends: int, s
             "followers": followers,
             "syncs": sum(syncs.counts),
             "sync_s": syncs.total,
+            "levels": {f"{member_id:x}": peers.level_of(member_id) for member_id in sorted(peers.peers)},
             "removed": [f"{member_id:x}" for member_id in sorted(peers.membership.removed)],
         }
     )

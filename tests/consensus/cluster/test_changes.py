@@ -14,8 +14,9 @@ from harness.deadlines import until
 from quorate.node.tls import certificates
 from quorate.proto import rpc_pb2 as rpc
 from quorate.testing.ports import free_port
-from quorate.wire import errors, levels
+from quorate.wire import errors, levels, limits
 from quorate.wire.errors import EtcdError
+from quorate.wire.limits import Limit
 from quorate.wire.messages import ClusterOp
 from tests.consensus.process_cluster import Cluster, Node, cluster, run
 
@@ -128,6 +129,28 @@ def test_a_follower_forwards_a_membership_change_to_the_leader() -> None:
             assert ["http://127.0.0.1:1"] == list((await members(leader))[response.member.ID].peerURLs)
             taken = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=[whole.urls["a"]]).SerializeToString()
             assert errors.PEER_URL_EXIST.id == (await follower.call(ClusterOp.MEMBER_UPDATE, taken))[0]
+
+    run(scenario())
+
+
+def test_a_follower_changes_limits_and_its_worker_has_them_before_the_answer() -> None:
+    async def scenario() -> None:
+        async with cluster(["a", "b"]) as whole:
+            leader = await whole.led()
+            (follower,) = (node for node in whole.running if node is not leader)
+            await until(lambda: follower.api.channel.opened)
+            raised = bytes((levels.LIMITS.level,))
+            assert 0 == await outcome_after(follower, ClusterOp.LEVEL, raised, errors.TOO_OLD_MEMBER)
+
+            async def change(user: str, limit: Limit) -> int:
+                return (await follower.call(ClusterOp.LIMIT, limits.pack({user: limit})))[0]
+
+            assert errors.LIMIT_NOT_FOUND.id == await change("0", limits.NO_LIMIT)
+            users = [str(number) for number in range(limits.LIMITS_MAX)]
+            assert {0} == set(await asyncio.gather(*(change(user, Limit(1)) for user in users)))
+            assert errors.TOO_MANY_LIMITS.id == await change("one more", Limit(1))
+            assert 0 == await change("0", Limit(2))
+            assert dict.fromkeys(users, Limit(1)) | {"0": Limit(2)} == limits.unpack(follower.api.limits)
 
     run(scenario())
 

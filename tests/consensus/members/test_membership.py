@@ -29,8 +29,9 @@ from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.members.rules import Rules, check_add, check_remove, check_urls_free, checked_urls
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind
-from quorate.wire import errors
+from quorate.wire import errors, limits
 from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.limits import NO_LIMIT, Limit
 
 A, B, C, D = (Member(number, (f"http://10.0.0.{number}:2380",), f"m{number}") for number in (1, 2, 3, 4))
 
@@ -256,3 +257,28 @@ def test_the_cluster_version_is_known_at_each_index_after_a_restart() -> None:
     known.apply(entries[-1])
     expected = ["", "3.6.0", "3.6.0", "3.6.0", "3.7.0", "3.7.0", "3.6.0"]
     assert expected == [known.version_at(index) for index in range(1, 8)]
+
+
+def test_limits_change_by_entries_and_are_stored_with_the_members() -> None:
+    membership = founded = Membership.founded([A])
+    for index, change in enumerate(({"a": Limit(1, 2)}, {"b": Limit(3)}, {"a": Limit(0, 4)}, {"b": NO_LIMIT}), 1):
+        membership = membership.with_attributes(index, limits.pack(change))
+    assert ({"a": Limit(0, 4)}, founded.members) == (membership.limits, membership.members)
+    assert membership == unpack_meta(pack_meta(1, Meta(A.id, membership)))[1].membership
+    assert "limits" not in membership_json(founded)
+
+
+def test_the_table_of_limits_is_bounded() -> None:
+    membership = Membership.founded([A])
+    for index in range(limits.LIMITS_MAX + 1):
+        membership = membership.with_attributes(index, limits.pack({f"user{index}": Limit(1)}))
+    assert limits.LIMITS_MAX == len(membership.limits)
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [[], {"a": 1}, {"a": [1]}, {"a": [-1, 0]}, {"a": [True, 0]}, {"a": [1e3, 0]}, {"": [1, 0]}, {"\ud800": [1, 0]}],
+)
+def test_an_entry_with_a_malformed_limit_is_refused(wrong: object) -> None:
+    with pytest.raises(ValueError, match=r"not a|surrogates"):
+        Membership.founded([A]).with_attributes(1, json.dumps({"limits": wrong}).encode())

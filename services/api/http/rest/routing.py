@@ -19,6 +19,7 @@ from pydantic import BaseModel
 from pydantic_core import to_json
 from starlette.exceptions import HTTPException
 
+from quorate.api.calls.limiter import OVER_LIMIT
 from quorate.api.http.asgi import App, BodyTooLarge, Disconnected, Message, Receive, Scope, Send, read_body
 from quorate.api.http.gateway.answers import FAILURE
 from quorate.api.http.origins import GUARDED
@@ -48,6 +49,11 @@ class Requests:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http" or not scope["path"].startswith(GUARDED):
             await self._app(scope, receive, send)
+            return
+        if wait_s := scope.get("state", {}).get("retry_after_s"):  # see `metering`
+            refusal = problems.answer(Request(scope), CallFailed(OVER_LIMIT))
+            refusal.headers["Retry-After"] = str(wait_s)
+            await refusal(scope, receive, send)
             return
         if scope["method"] == "DELETE" and scope["raw_path"].endswith(b"/") and not scope["path"].startswith(KEYS):
             # The router would redirect /v1/users/bob/ to the user.

@@ -19,12 +19,22 @@ OPEN = {("POST", "/v1/session"), ("GET", "/v1/me")}
 LARGE = {("PUT", "/v1/keys/{key}"), ("PATCH", "/v1/keys/{key}"), ("POST", "/v1/txn"), ("POST", "/v1/undo")}
 LARGE |= {("POST", "/v1/import")}
 LARGE |= {("POST", f"/v1/roles{rest}") for rest in ("", "/{name}/permissions", "/{name}/permissions/revoke")}
-PATH_VALUES = {"key": "walk", "lease": "1", "member": "1", "part": "watch", "name": "nobody", "role": "none"}
+PATH_VALUES = {
+    "address": "nowhere",
+    "user": "nobody",
+    "key": "walk",
+    "lease": "1",
+    "member": "1",
+    "part": "watch",
+    "name": "nobody",
+    "role": "none",
+}
 QUERY_VALUES = {"at": "10m", "prefix": "walk", "q": "a", "since": "1", "wait": "0", "seconds": "0.01"}
 BODIES = {
     "/v1/txn": {"then": [{"put": "walk", "value": "{}"}]},
     "/v1/undo": {"key": "walk", "to": 1, "dry_run": True},
     "/v1/leases": {"ttl": 60},
+    "/v1/limits/{user}": {"calls_per_s": 1},
     "/v1/members": {"peer_urls": ["http://127.0.0.1:1"]},
     "/v1/session": {"name": "nobody", "password": "x"},
     "/v1/users": {"name": "somebody"},

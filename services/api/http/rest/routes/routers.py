@@ -9,6 +9,7 @@ from quorate.api.http.rest.routes import (
     access,
     backups,
     browse,
+    clients,
     cluster,
     doctor,
     files,
@@ -35,6 +36,7 @@ MODULES: Final = (
     cluster,
     doctor,
     processes,
+    clients,
     maintenance,
     backups,
     access,
@@ -44,6 +46,7 @@ TAGS: Final = [
     {"name": browse.TAG, "description": "Folders, searches, histories, differences, and what fills the store."},
     {"name": "Leases", "description": "What keeps keys alive, and the locks and elections built on it."},
     {"name": cluster.TAG, "description": "Members, processes, space, and what is to be done."},
+    {"name": clients.TAG, "description": "The load of each client, and the limits of users."},
     {"name": access.TAG, "description": "Users and roles."},
 ]
 
