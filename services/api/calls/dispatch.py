@@ -273,7 +273,7 @@ class Calls:
             self._admit(context, route.serves_learner)
             if context.wants_leader and self._is_cut_off(route):
                 raise CallFailed(errors.NO_LEADER)
-            if self.limiter.allowances and not route.is_lasting:
+            if self.limiter.allowances and context.is_limited and not route.is_lasting:
                 responses = self._download_within_limit(context, responses)
             if expires_at is None and not context.wants_leader:
                 return route.open(context, responses, done)

@@ -30,6 +30,7 @@ from quorate.wire.errors import CallFailed
 
 LOOKUP_S: Final = 0.5  # for a token that is new to this worker; after it the request counts as one without a user
 PROBE_BYTES_MAX: Final = 4_096  # of the body of a health check or a renewal
+SAMPLED_CALLS: Final = 31  # of a client in one period: the key is sought in each at first, then in one of so many
 SEARCHED_BYTES: Final = 1_024  # of a body, for its first key
 
 _FREE_IN_V1: Final = re.compile(
@@ -50,6 +51,7 @@ class Metered:
         self._api = api
         self._calls = calls
         self._clients = clients
+        self._now = asyncio.get_running_loop().time
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         line: Line = scope["state"]["line"]
@@ -57,17 +59,19 @@ class Metered:
         user = scope["state"]["common_name"][:NAME_LETTERS_MAX]
         if self._calls.callers.state.enabled and api in ("gateway", "v1"):
             user = await self._signed_in(scope) or user
-        if line.client is None:
+        client = line.client
+        if client is None or client.user != user or client.api != api:
+            client = line.client = Client(line.address, user, api)
             self._clients.lines.add(line)
-        client = line.client = Client(line.address, user, api)
-        usage_of, now = self._clients.usages.of, asyncio.get_running_loop().time
+        usage_of, now = self._clients.usages.of, self._now
         usage = usage_of(client, now())
         usage.calls += 1
         usage.received_bytes += (head_bytes := len(scope["raw_path"]) + len(scope["query_string"]))
-        key = b"" if api in ("gateway", "http") else _key_in_url(scope)
+        weight = 1 if usage.calls <= SAMPLED_CALLS else 0 if usage.calls % SAMPLED_CALLS else SAMPLED_CALLS
+        key = _key_in_url(scope) if weight and api in ("v1", "v2") else b""
         if key:
             line.prefix = prefix_of(key)
-            usage.count_prefix(line.prefix, 1)
+            usage.count_prefix(line.prefix, weight)
         is_watch = _is_watch(scope, api)
         allowance = self._calls.limiter.allowances.get(user)
         if allowance is not None and (is_watch or self._is_free(scope, api)):
@@ -79,7 +83,7 @@ class Metered:
                 await self._refuse(scope, api, allowance.wait_s, receive, send)
                 return
             receive = again
-        is_key_sought = not key and api in ("gateway", "v1")
+        is_key_sought = weight > 0 and not key and api in ("gateway", "v1")
 
         async def receive_counted() -> Message:
             nonlocal is_key_sought
@@ -91,7 +95,7 @@ class Metered:
                     allowance.charge(len(body))
                 if is_key_sought and (key := _key_in_body(body, api)):
                     line.prefix = prefix_of(key)
-                    usage.count_prefix(line.prefix, 1)
+                    usage.count_prefix(line.prefix, weight)
                 is_key_sought = False
             return message
 

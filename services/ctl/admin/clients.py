@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from contextlib import suppress
+from ipaddress import ip_address
 from typing import Final
 from urllib.parse import quote, urlencode
 
@@ -17,6 +18,7 @@ from quorate.ctl.rest_calls import Answer, Rest, bytes_of
 from quorate.ctl.settings import Settings
 
 NONE: Final = "-"  # in the place of a user or a prefix
+LISTED_MAX: Final = 1_000  # clients in one answer
 COLUMNS: Final = ["member", "address", "user", "api", "conns", "calls/s", "refused/s", "in/s", "out/s", "watchers"]
 _SIZE: Final = re.compile(r"(\d{1,13}(?:\.\d{1,3})?) ?(?:([kmg])(i?))?b?", re.IGNORECASE | re.ASCII)
 
@@ -67,7 +69,7 @@ def disconnect(settings: Settings, words: tuple[str, ...], api: str) -> None:
     _warn_of_silent(answer, "it may have kept connections")
     closed = answer["connections"]
     if not closed:
-        raise Failure("this client has no open connection; `clients` lists addresses, users and connections")
+        raise Failure("no open connection matches; name the address as `clients` lists it, without a port")
     show(settings, answer, ["result"], [[f"closed {closed} connection{'s' * (closed > 1)}"]])
 
 
@@ -88,13 +90,14 @@ def set_(settings: Settings, words: tuple[str, ...], calls: int, **flags: str) -
     if calls < 0 or not (calls or size_bytes):
         raise bad_arguments("give --calls or --bytes above 0; `limit remove` lifts a limit")
     rest = Rest(settings)
+    if all(each["user"] != words[0] for each in rest.get("/clients", limit=LISTED_MAX)["clients"]):
+        with suppress(ValueError):
+            raise bad_arguments(f"{ip_address(words[0])} is an address, and a limit needs a user: `clients` lists them")
+        print("Note: no client has this user at present; `clients` lists the users", file=sys.stderr)
     answer = rest.request("PUT", path, {"calls_per_s": calls, "bytes_per_s": size_bytes})
     rates = [f"{calls} call{'s' * (calls > 1)}"] * bool(calls) + [size(size_bytes)] * bool(size_bytes)
     result = f"{_shown(answer['user'])} is limited to {' and '.join(rates)} a second on each member"
     show(settings, answer, ["result"], [[result]])
-    with suppress(Failure):  # the limit is set
-        if all(each["user"] != answer["user"] for each in rest.get("/clients", limit=1000)["clients"]):
-            print("Note: no client has this user at present; `clients` lists the users", file=sys.stderr)
 
 
 @limit.subcommand("", name="list")

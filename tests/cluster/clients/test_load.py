@@ -226,6 +226,7 @@ def test_a_user_above_the_limit_changes_nothing_but_keeps_leases_health_and_the_
         ("limit set a --calls=-1", "give --calls or --bytes"),
         ("limit set a --calls=10000000000000", "calls_per_s: Input should be less"),
         ("limit set a --bytes=much", "is no size"),
+        ("limit set 127.0.0.1 --calls=1", "is an address"),
         ("limit set - --calls=1", "a limit needs a user"),
         (f"limit set {'a' * 129} --calls=1", "at most 128 characters"),
         ("limit remove nobody", "this user has no limit"),
