@@ -78,7 +78,7 @@ class Change(NamedTuple):
         return 2 * len(self.key) + (len(self.entry.value) if self.entry else 0) + OPERATION_BYTES
 
 
-@dataclass
+@dataclass(repr=False)  # asyncio.run formats the result of its task, which would double the memory
 class Plan:
     """The differences between a file and the store."""
 
@@ -114,7 +114,7 @@ async def compare(keys: Keys, file: KeyFile, prune: bytes | None, leased: bool) 
 
     if prune is None:  # reading only the file's keys needs no permission for others
         with keys.progress("Comparing", len(missing)) as advance:
-            for batch in batches([Change(key, entry, 0) for key, entry in missing.items()], keys.reads_max):
+            for batch in batches((Change(key, entry, 0) for key, entry in file.entries.items()), keys.reads_max):
                 with _naming_line(batch):
                     pairs, plan.revision = await _stored(keys, batch, plan.revision)
                 for pair in pairs:
@@ -129,21 +129,23 @@ async def compare(keys: Keys, file: KeyFile, prune: bytes | None, leased: bool) 
                 advance(len(piece))
     for key, entry in missing.items():
         note(key, entry, None)
-    plan.changes.sort(key=lambda change: (change.entry is None, change.key))
+    plan.changes.sort(key=lambda change: change.key)  # two stable sorts need no tuple for each key
+    plan.changes.sort(key=lambda change: change.entry is None)
     return plan
 
 
-def batches(changes: Iterable[Change], ops_max: int) -> list[list[Change]]:
+def batches(changes: Iterable[Change], ops_max: int) -> Iterator[list[Change]]:
     """Split changes into transactions. A change above the limit of bytes has one of its own."""
-    found: list[list[Change]] = []
-    room = 0
+    batch: list[Change] = []
+    room = TXN_BYTES
     for change in changes:
-        if not found or len(found[-1]) == ops_max or room < change.size:
-            found.append([])
-            room = TXN_BYTES
-        found[-1].append(change)
+        if batch and (len(batch) == ops_max or room < change.size):
+            yield batch
+            batch, room = [], TXN_BYTES
+        batch.append(change)
         room -= change.size
-    return found
+    if batch:
+        yield batch
 
 
 async def rehearse(keys: Keys, all_batches: Sequence[list[Change]], has_user: bool) -> None:

@@ -95,7 +95,7 @@ def _read(name: str) -> KeyFile:
 
 async def _write(keys: Keys, plan: Plan, has_user: bool) -> None:
     """Write all changes. A Failure says how far the import came."""
-    batches = changes.batches(plan.changes, keys.writes_max)
+    batches = list(changes.batches(plan.changes, keys.writes_max))
     await changes.rehearse(keys, batches, has_user)
     if len(batches) > 1:  # a signal ends the command without a word
         print(f"Writing in {len(batches)} transactions. The state before is revision {plan.revision}.", file=sys.stderr)
@@ -117,7 +117,8 @@ def _report(settings: Settings, plan: Plan, dry_run: bool) -> None:
         summary += f" Keys on leases, which are left out without --leased: {plan.leased}."
     if dry_run:
         print(f"Dry run: {summary}", file=sys.stderr)
-        answer["differences"] = outcome.differences(plan)
+        if settings.write_out == "json":
+            answer["differences"] = outcome.differences(plan)
         show(settings, answer, ["change", "key"], [[SIGNS[change.kind], cell(change.key)] for change in plan.changes])
     elif settings.write_out != "simple":
         show(settings, answer, list(answer), [[str(value) for value in answer.values()]])

@@ -127,7 +127,7 @@ async def import_keys(
             if dry_run:
                 return Imported.model_validate({**outcome.answer(plan), "differences": outcome.differences(plan)})
             _check_preview(plan, previewed)
-            batches = changes.batches(plan.changes, keys.writes_max)
+            batches = list(changes.batches(plan.changes, keys.writes_max))
             await changes.rehearse(keys, batches, has_user=True)
             # An import that has begun is finished, even if its client disconnects.
             await asyncio.shield(_write(keys, plan, batches))
