@@ -85,6 +85,15 @@ def test_a_refusal_is_a_sentence_and_creates_nothing(world, node):
         assert not (world.directory / "new").exists()
 
 
+@pytest.mark.parametrize("words", [(), ("--list",)])
+def test_a_backup_without_its_key_does_not_look_empty(world, words):
+    world.keys = Keys(key_file(world.directory))
+    write(world, world.node("m1"), 1)
+    result = restore(world, *words)
+    assert (1, "") == (result.exit_code, result.stdout)
+    assert "name the key file with --backup-key-file" in result.stderr
+
+
 def test_a_directory_with_data_is_not_overwritten(world, node):
     assert 0 == restore(world).exit_code
     assert "not empty" in restore(world).stderr

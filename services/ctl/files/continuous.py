@@ -173,6 +173,8 @@ def _list(archive: Archive) -> None:
     found = catalog.histories(archive, {})
     if not found:
         raise click.ClickException("there is no backup at this place")
+    if all(history.is_locked and not history.spans() for history in found):
+        raise click.ClickException(_why(Point(), found))
     described = [history.described() for history in found]
     if (click.get_current_context().find_root().obj or {}).get("write_out") == "json":
         click.echo(json.dumps({"histories": described}, separators=(",", ":")))

@@ -76,6 +76,33 @@ def test_the_route_of_the_doctor_asks_all_members_as_its_caller(capsys: Capture)
         wait_until(lambda: "no-majority" in route(first), "a caller without a login learns of the lost majority")
 
 
+def test_the_route_of_the_doctor_lends_no_certificate(tmp_path: Path) -> None:
+    with secured_cluster(tmp_path, 2) as secured:
+        url = f"https://{secured.cluster.nodes[0].endpoint}/v1/doctor"
+        findings = httpx.get(url, verify=secured.context, timeout=60).json()["findings"]
+        assert ["infra2"] == [each["facts"]["member"] for each in findings if each["type"] == "unexamined"]
+
+
+def test_the_route_of_the_doctor_keeps_a_token_encrypted() -> None:
+    with quorate_cluster(3, "--auto-tls", ready=False) as cluster:
+        first, second, plain = cluster.nodes
+        for node in (first, second):
+            node.flags = tuple(
+                word.replace(f"http://{node.endpoint}", f"https://{node.endpoint}") for word in node.flags
+            )
+        for node in cluster.nodes:
+            node.start()
+        plain.wait_ready()
+        wait_until(lambda: all(each.clientURLs for each in members.members(plain).values()), "all have started")
+
+        def unexamined(**headers: str) -> list[str]:
+            answer = httpx.get(f"https://{first.endpoint}/v1/doctor", headers=headers, verify=False, timeout=60)  # noqa: S501 - self-made
+            return [each["facts"]["member"] for each in answer.json()["findings"] if each["type"] == "unexamined"]
+
+        assert [] == unexamined()
+        assert [plain.name] == unexamined(authorization="token")
+
+
 def test_a_replacement_survives_a_kill_at_every_step(capsys: Capture) -> None:
     with quorate_cluster(3) as cluster:
         first, _, lost = cluster.nodes
