@@ -36,9 +36,16 @@ PATIENCE_S: Final = 120.0  # for a cluster that is not reached, or that cannot a
 PAUSE_S: Final = 0.5
 ANSWER_S: Final = 2.0  # of a peer port
 SILENCE_S: Final = 5.0  # before a member counts as lost; a restart of its consensus process is shorter
-PASSING_TEXTS: Final = frozenset(  # another member is joining, or the list has changed since it was read
+PASSING_TEXTS: Final = frozenset(  # besides the codes of `v3.PASSING`
     error.text
-    for error in (errors.TOO_MANY_LEARNERS, errors.PEER_URL_EXIST, errors.MEMBER_EXIST, errors.MEMBER_NOT_FOUND)
+    for errors_of_a_cause in (
+        (errors.TOO_MANY_LEARNERS, errors.MEMBER_NOT_ENOUGH_STARTED, errors.NOT_SUPPORTED_FOR_LEARNER),  # another joins
+        (errors.PEER_URL_EXIST, errors.MEMBER_EXIST, errors.MEMBER_NOT_FOUND),  # the list has changed since it was read
+        (errors.NOT_LEADER, errors.TIMEOUT_LEADER_TRANSFER, errors.REQUEST_CANCELLED),  # the leader changes
+        (errors.AUTH_OLD_REVISION, errors.INVALID_AUTH_TOKEN),  # users change faster than a login
+        (errors.TOO_MANY_REQUESTS,),
+    )
+    for error in errors_of_a_cause
 )
 CURES: Final = {  # by a word of the error
     "TLS": "; check --discovery-cacert, --discovery-cert and --discovery-key",

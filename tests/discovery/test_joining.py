@@ -15,6 +15,7 @@ from quorate.discovery.registry import DiscoveryFailed
 from quorate.node.settings import validation
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import errors
 
 
 class Killed(Exception):
@@ -107,6 +108,21 @@ def test_a_refusal_changes_nothing(
     with pytest.raises(DiscoveryFailed, match=text):
         enter(own, model)
     assert ([], False) == (model.changes, joining.mark_of(own).exists())
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("NO_LEADER", "NOT_LEADER", "LEADER_CHANGED", "TIMEOUT", "TIMEOUT_LEADER_TRANSFER", "REQUEST_CANCELLED"),
+        *("UNHEALTHY", "STOPPED", "TOO_MANY_REQUESTS", "TOO_MANY_LEARNERS", "NOT_SUPPORTED_FOR_LEARNER"),
+        *("MEMBER_NOT_ENOUGH_STARTED", "AUTH_OLD_REVISION", "INVALID_AUTH_TOKEN"),
+    ],
+)
+def test_an_error_that_passes_by_itself_is_waited_out(tmp_path: Path, name: str) -> None:
+    error = getattr(errors, name)
+    model = Model(2, EtcdError(int(error.code), error.text))
+    enter(config(tmp_path, "m4", "m4", "m3"), model)
+    assert ["remove m3", "add learner"] == model.changes
 
 
 def test_a_member_that_lost_its_disk_does_not_replace_again(tmp_path: Path) -> None:

@@ -96,7 +96,7 @@ def test_the_route_of_the_doctor_keeps_a_token_encrypted() -> None:
         wait_until(lambda: all(each.clientURLs for each in members.members(plain).values()), "all have started")
 
         def unexamined(**headers: str) -> list[str]:
-            answer = httpx.get(f"https://{first.endpoint}/v1/doctor", headers=headers, verify=False, timeout=60)  # noqa: S501 - self-made
+            answer = httpx.get(f"https://{first.endpoint}/v1/doctor", headers=headers, verify=False, timeout=60)
             return [each["facts"]["member"] for each in answer.json()["findings"] if each["type"] == "unexamined"]
 
         assert [] == unexamined()
