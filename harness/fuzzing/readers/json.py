@@ -100,7 +100,7 @@ def _write(descriptor: Descriptor, body: bytes) -> bool:
         return False
     written = encoder(descriptor)(message)
     written.encode()
-    assert "".join(pieces(descriptor, message)) == written
+    assert "".join(pieces(descriptor, message, message.ByteSize())) == written
     expected = json.loads(json_format.MessageToJson(message, preserving_proto_field_name=True))
     assert json.loads(written) == expected
     return True

@@ -1,17 +1,19 @@
 """The gateway's answers: headers, and errors that clients of every etcd since 3.4 understand."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from json.encoder import encode_basestring
-from typing import Final
+from typing import Final, TypeVar
 
 from quorate.api.http.asgi import Header, Send, respond
 from quorate.api.http.gateway.json_codec import pieces
 from quorate.api.http.gateway.routes import Codec
 from quorate.wire.errors import Code, EtcdError
 
-PIECES_FROM_BYTES: Final = 256 * 1024  # of a response in binary form; encoding a smaller one takes a few milliseconds
+T = TypeVar("T")
+TURNS_FROM_BYTES: Final = 16 * 1024  # of a response in binary form; a smaller one is encoded at once
+PIECES_FROM_BYTES: Final = 256 * 1024  # encoding a smaller one takes a few milliseconds
 JSON: Final[Header] = (b"content-type", b"application/json")
 JSON_HEADERS: Final[tuple[Header, ...]] = (JSON, (b"grpc-metadata-content-type", b"application/grpc"))
 FAILURE: Final = (  # for the OpenAPI document
@@ -41,16 +43,28 @@ def error_line(error: EtcdError) -> bytes:
     ).encode(errors="replace")
 
 
-async def respond_message(send: Send, codec: Codec, response: bytes) -> None:
-    """Answer a unary call. A large response is sent in pieces, so that other clients are served in between."""
-    if len(response) < PIECES_FROM_BYTES:
+async def respond_message(send: Send, codec: Codec, response: bytes, turn: asyncio.Lock) -> None:
+    """Answer a unary call. A large response is sent in pieces, so that other clients are served in between.
+
+    All calls of a worker share `turn`. So one turn of the loop encodes one piece, however many lists are under way.
+    """
+    if len(response) < TURNS_FROM_BYTES:
         await respond(send, 200, JSON_HEADERS, codec.json(response).encode())
-        return
-    await send({"type": "http.response.start", "status": 200, "headers": JSON_HEADERS})
-    for piece in pieces(codec.route.response, codec.response.FromString(response)):
-        await send({"type": "http.response.body", "body": piece.encode(), "more_body": True})
+    elif len(response) < PIECES_FROM_BYTES:
+        await respond(send, 200, JSON_HEADERS, await _in_turn(turn, lambda: codec.json(response).encode()))
+    else:
+        message = await _in_turn(turn, lambda: codec.response.FromString(response))
+        texts = pieces(codec.route.response, message, len(response))
+        await send({"type": "http.response.start", "status": 200, "headers": JSON_HEADERS})
+        while piece := await _in_turn(turn, lambda: next(texts, "").encode()):
+            await send({"type": "http.response.body", "body": piece, "more_body": True})
+        await send({"type": "http.response.body", "body": b""})
+
+
+async def _in_turn(turn: asyncio.Lock, work: Callable[[], T]) -> T:
+    async with turn:
         await asyncio.sleep(0)
-    await send({"type": "http.response.body", "body": b""})
+        return work()
 
 
 async def respond_error(send: Send, error: EtcdError, headers: Iterable[Header] = ()) -> None:

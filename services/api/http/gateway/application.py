@@ -6,6 +6,7 @@ call without a framework, as a put must not cost more here than in the rest of t
 Errors are {"error", "code", "message"}: clients of etcd 3.4 and 3.5 read the first field, later ones the other two.
 """
 
+import asyncio
 import re
 from collections.abc import Iterable
 from typing import Final
@@ -42,6 +43,7 @@ class Gateway:
         self._calls = calls
         self._message_bytes_max = message_bytes_max
         self._body_bytes_max = message_bytes_max * EXPANSION
+        self._encoding = asyncio.Lock()
         codecs = {path: Codec.of(route) for path, route in ROUTES.items()}
         self._unary = {path: codec for path, codec in codecs.items() if codec.route.is_unary}
         self._streams = {path: codec for path, codec in codecs.items() if not codec.route.is_unary}
@@ -74,7 +76,7 @@ class Gateway:
             text = errors.message_too_large_text(large.received_bytes, self._message_bytes_max)
             await respond_error(send, EtcdError.of(Code.RESOURCE_EXHAUSTED, text), [(b"connection", b"close")])
         else:
-            await respond_message(send, codec, response)
+            await respond_message(send, codec, response, self._encoding)
 
     async def _open(self, codec: Codec, scope: Scope, receive: Receive, send: Send) -> None:
         try:

@@ -31,6 +31,7 @@ Convert = Callable[[Json], Any]
 Write = Callable[[Any], str]
 
 PIECE_ITEMS: Final = 500  # encoding this many items takes about a millisecond
+PIECE_BYTES: Final = 256 * 1024  # and so does this size of large items
 
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _WHITESPACE: Final = " \t\r\n"
@@ -97,8 +98,11 @@ def encoder(descriptor: Descriptor) -> Write:
     return _writer(descriptor)
 
 
-def pieces(descriptor: Descriptor, message: Any) -> Iterator[str]:
-    """Write the same text in pieces. Each piece has at most PIECE_ITEMS items of a top-level list."""
+def pieces(descriptor: Descriptor, message: Any, size_bytes: int) -> Iterator[str]:
+    """Write the same text in pieces. `size_bytes` is the size of the message in binary form.
+
+    A piece has at most PIECE_ITEMS items of a top-level list, and about PIECE_BYTES if the items are of one size.
+    """
     separator = "{"
     for field in descriptor.fields:
         value = getattr(message, field.name)
@@ -108,8 +112,9 @@ def pieces(descriptor: Descriptor, message: Any) -> Iterator[str]:
         separator = ","
         write_one = _value_writer(field)
         if field.is_repeated:
-            for start in range(0, len(value), PIECE_ITEMS):
-                yield ("," if start else "[") + ",".join(map(write_one, value[start : start + PIECE_ITEMS]))
+            items = max(1, min(PIECE_ITEMS, PIECE_BYTES * len(value) // size_bytes))
+            for start in range(0, len(value), items):
+                yield ("," if start else "[") + ",".join(map(write_one, value[start : start + items]))
             yield "]"
         else:
             yield write_one(value)

@@ -10,8 +10,10 @@ import pytest
 from harness.deadlines import until
 from harness.fakes.calls import FakeCalls
 from quorate.api.http.asgi import Disconnected
+from quorate.api.http.gateway.answers import respond_message
 from quorate.api.http.gateway.application import Gateway, metadata_of
-from quorate.api.http.gateway.routes import PATHS, ROUTES
+from quorate.api.http.gateway.routes import PATHS, ROUTES, Codec
+from quorate.proto.rpc_pb2 import RangeResponse
 from quorate.wire import errors
 from tests.api.exchange import Exchange, post, request
 
@@ -224,3 +226,31 @@ def test_a_large_response_in_pieces_is_complete() -> None:
     assert "content-length" not in answer.headers
     assert answer.headers["content-type"] == "application/json"
     assert [kv["value"] for kv in answer.json()["kvs"]] == ["AAAA" * 300] * 300
+
+
+@pytest.mark.parametrize("keys", [100, 2000], ids=["whole", "in pieces"])
+def test_one_turn_of_the_loop_encodes_one_piece_of_all_lists(keys: int) -> None:
+    codec = Codec.of(ROUTES["/v3/kv/range"])
+    response = RangeResponse(kvs=[{"key": b"k", "value": bytes(500)}] * keys).SerializeToString()
+    sent_in_turns = [0]
+
+    async def listed(turn: asyncio.Lock) -> str:
+        body = []
+
+        async def send(message) -> None:
+            body.append(message.get("body", b""))
+            sent_in_turns[-1] += bool(body[-1])
+
+        await respond_message(send, codec, response, turn)
+        return b"".join(body).decode()
+
+    async def scenario() -> list[str]:
+        turn = asyncio.Lock()
+        lists = asyncio.gather(*(listed(turn) for _ in range(5)))
+        while not lists.done():
+            sent_in_turns.append(0)
+            await asyncio.sleep(0)
+        return lists.result()
+
+    assert [codec.json(response)] * 5 == asyncio.run(scenario())
+    assert max(sent_in_turns) == 1

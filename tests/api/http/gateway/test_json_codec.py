@@ -13,7 +13,7 @@ from google.protobuf.message_factory import GetMessageClass
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.api.http.gateway.json_codec import PIECE_ITEMS, BadJson, Decoder, encoder, pieces
+from quorate.api.http.gateway.json_codec import PIECE_BYTES, PIECE_ITEMS, BadJson, Decoder, encoder, pieces
 from quorate.api.http.gateway.routes import ROUTES
 from quorate.proto import kv_pb2, rpc_pb2
 
@@ -96,15 +96,18 @@ def test_written_json_can_be_read_again(message: Message) -> None:
 @settings(max_examples=300, deadline=None)
 @given(any_message())
 def test_the_pieces_together_are_the_whole(message: Message) -> None:
-    assert encoder(descriptor_of(message))(message) == "".join(pieces(descriptor_of(message), message))
+    assert encoder(descriptor_of(message))(message) == "".join(
+        pieces(descriptor_of(message), message, message.ByteSize())
+    )
 
 
-def test_a_long_list_comes_in_several_pieces() -> None:
-    kvs = [kv_pb2.KeyValue(key=b"%d" % number) for number in range(3 * PIECE_ITEMS + 1)]
+@pytest.mark.parametrize(("value_bytes", "items"), [(0, PIECE_ITEMS), (PIECE_BYTES // 50, 49)])
+def test_a_long_list_comes_in_several_pieces(value_bytes: int, items: int) -> None:
+    kvs = [kv_pb2.KeyValue(key=b"%d" % number, value=bytes(value_bytes)) for number in range(3 * PIECE_ITEMS + 1)]
     response = rpc_pb2.RangeResponse(kvs=kvs, count=len(kvs))
-    written = list(pieces(rpc_pb2.RangeResponse.DESCRIPTOR, response))
+    written = list(pieces(rpc_pb2.RangeResponse.DESCRIPTOR, response, response.ByteSize()))
     assert encoder(rpc_pb2.RangeResponse.DESCRIPTOR)(response) == "".join(written)
-    assert max(piece.count("{") for piece in written) == PIECE_ITEMS
+    assert max(piece.count("{") for piece in written) == items
 
 
 def says_the_same_when_written_again(descriptor: Descriptor, text: bytes) -> None:
