@@ -107,6 +107,8 @@ def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
         health,
     )
     routes = {method: route for service in services for method, route in service.routes().items()}
+    if not config.fair_shares:
+        routes = {method: route._replace(work_of=None) for method, route in routes.items()}
     streaming = (kv, watch, lease, election, maintenance, health)
     streams = {method: route for service in streaming for method, route in service.streams().items()}
     limiter = Limiter(ring.now, config.run_path / ALLOWANCES_FILE if config.api_workers > 1 else None)

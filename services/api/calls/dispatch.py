@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Final, NamedTuple, Protocol
 
 from quorate.api.calls import faults
@@ -95,6 +96,14 @@ class Responses(Protocol):
 OpenStream = Callable[[Context, Responses, StreamDone], CallStream]
 
 
+class Work(IntEnum):
+    """The kinds of calls on keys. The calls of one connection wait only behind those of their own kind."""
+
+    WRITE = 0
+    READ = 1
+    LIST = 2
+
+
 class Route(NamedTuple):
     """A unary method. `start(request, context, done, expires_at)` may raise CallFailed and DecodeError instead of
     calling `done`; it returns how to cancel a call that can wait long."""
@@ -103,6 +112,7 @@ class Route(NamedTuple):
     serves_learner: bool = False  # a learner answers it, or `start` decides
     is_open: bool = False  # the caller is not identified: a bad token is ignored
     is_probe: Callable[[bytes], bool] | None = None  # whether a request is a health check, which no limit refuses
+    work_of: Callable[[bytes], int] | None = None  # the `Work` of a request; `done` then follows a cancellation too
 
 
 class StreamRoute(NamedTuple):
@@ -196,10 +206,8 @@ class Calls:
         waiting = Deferred()
 
         def proceed(error: EtcdError | None) -> None:
-            if waiting.is_cancelled:
-                return
-            if error:
-                done(error, b"")
+            if error or waiting.is_cancelled:
+                done(error or errors.CONTEXT_CANCELED, b"")
                 return
             try:
                 waiting.start(lambda: self._start_within_limit(route, body, context, done, expires_at))

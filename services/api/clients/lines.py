@@ -15,6 +15,7 @@ from weakref import WeakSet
 from quorate.api.calls.dispatch import NO_CONTEXT
 from quorate.api.calls.identities import NAME_LETTERS_MAX, user_of
 from quorate.api.clients.prefixes import key_in, prefix_of
+from quorate.api.clients.shares import Shares
 from quorate.api.clients.usage import Client, Usages
 from quorate.api.http2.events import Event
 
@@ -49,6 +50,7 @@ class Clients:
 
     def __init__(self) -> None:
         self.usages = Usages()
+        self.shares = Shares()
         self.lines: WeakSet[Line] = WeakSet()  # those that have made a call; a line belongs to its connection
         self.disconnected = 0  # connections that an operator has closed
 

@@ -66,6 +66,8 @@ class Metered:
         usage_of, now = self._clients.usages.of, self._now
         usage = usage_of(client, now())
         usage.calls += 1
+        if api != "http":
+            self._clients.shares.note_quiet(now())
         usage.received_bytes += (head_bytes := len(scope["raw_path"]) + len(scope["query_string"]))
         weight = 1 if usage.calls <= SAMPLED_CALLS else 0 if usage.calls % SAMPLED_CALLS else SAMPLED_CALLS
         key = _key_in_url(scope) if weight and api in ("v1", "v2") else b""

@@ -76,7 +76,7 @@ class WatchMetrics(Collector):
 
 
 class ClientMetrics(Collector):
-    """Refusals by limits and disconnects. No label names a user, as /metrics needs no login."""
+    """Limits, fair shares and disconnects. No label names a user, as /metrics needs no login."""
 
     def __init__(self, clients: Clients, limiter: Limiter) -> None:
         self._clients = clients
@@ -89,6 +89,9 @@ class ClientMetrics(Collector):
         yield refused
         closed = self._clients.disconnected
         yield CounterMetricFamily("quorate_client_disconnects", "Connections that an operator closed.", closed)
+        shares = self._clients.shares
+        yield CounterMetricFamily("quorate_share_delayed", "Calls that waited for a fair share.", shares.delayed_calls)
+        yield CounterMetricFamily("quorate_share_refused", "Calls that got no fair share.", shares.refused_calls)
 
 
 class NetworkBytes(Collector):

@@ -4,7 +4,8 @@ of the event loop.
 Requests other than gRPC go to `plain`.
 
 Reading stops while the client's TCP window is full. Calls are held back while large answers wait for the client's
-HTTP/2 windows. So the memory that a client can occupy is bounded by how fast it reads.
+HTTP/2 windows. So the memory that a client can occupy is bounded by how fast it reads. Calls on keys also wait for
+their connection's fair share of the worker (`clients.shares`).
 """
 
 from __future__ import annotations
@@ -18,10 +19,11 @@ from typing import Final, Protocol, cast
 
 from quorate.api.calls import faults
 from quorate.api.calls.counters import Tally, Traffic
-from quorate.api.calls.dispatch import NO_CONTEXT, Context, Responses, Route, StreamRoute
+from quorate.api.calls.dispatch import NO_CONTEXT, Context, Responses, Route, StreamRoute, Work
 from quorate.api.calls.limiter import OVER_LIMIT
 from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone, accepting_parts, watchers_of
 from quorate.api.clients.lines import SETTLED_CALLS, Clients, Line, Meter
+from quorate.api.clients.shares import STEP_S, Share
 from quorate.api.http.asgi import App
 from quorate.api.http2.connection import Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
@@ -88,7 +90,9 @@ class GrpcServer:
         self.streams = 0  # streaming calls in progress on all connections
         self.traffic = Traffic()
         self.clients = Clients()
+        self.shares = self.clients.shares
         self.is_draining = False
+        self._is_stepping = False
         self._due: list[GrpcConnection] = []  # connections with output to write at the end of this turn of the loop
 
     def flush_soon(self, connection: GrpcConnection) -> None:
@@ -98,7 +102,21 @@ class GrpcServer:
             asyncio.get_running_loop().call_soon(self._flush)
         due.append(connection)
 
+    def pace(self) -> None:
+        """Step the shares for as long as calls wait in them."""
+        if not self._is_stepping:
+            self._is_stepping = True
+            asyncio.get_running_loop().call_later(STEP_S, self._step)
+
+    def _step(self) -> None:
+        self._is_stepping = False
+        self.shares.step(asyncio.get_running_loop().time())
+        if self.shares.waiting_calls:
+            self.pace()
+
     def _flush(self) -> None:
+        if self.shares.waiting_calls:  # each answer is followed by a flush
+            self.shares.release()
         due, self._due = self._due, []
         for connection in due:
             try:
@@ -111,6 +129,7 @@ class GrpcServer:
         """Advance the timers of every connection. Call it about once a second."""
         for connection in list(self.connections):
             connection.tick(now)
+        self.shares.review((share for connection in self.connections for share in connection.shares), now)
         self._limit_memory()
 
     def _limit_memory(self) -> None:
@@ -176,6 +195,8 @@ class GrpcConnection(asyncio.Protocol):
         self._common_name = common_name
         self._calls = server.calls
         self._traffic = server.traffic
+        self._fairness = server.shares
+        self.shares = tuple(Share() for _ in Work)
         self._loop = asyncio.get_running_loop()
         self.engine = Connection(offer.limits, offer.unary, self._loop.time())
         self._transport: asyncio.Transport | None = None
@@ -289,17 +310,42 @@ class GrpcConnection(asyncio.Protocol):
                 continue
             known = head.kept.context
             route, context, tally = known if type(known) is tuple else self._recognize(head)
-            timeout_s = head.timeout_s
+            expires_at = None if head.timeout_s is None else now + head.timeout_s
             tally.started += 1
-            cancel = calls.start(
-                route,
-                message,
-                context,
-                partial(self._answer, stream_id, tally),
-                None if timeout_s is None else now + timeout_s,
-            )
+            share, units = None, 0
+            if route.work_of is not None:
+                share = self.shares[route.work_of(message)]
+                if not (units := self._fairness.admit(share, len(message))):
+                    begin = partial(self._begin, stream_id, route, message, context, tally, expires_at, share)
+                    self._fairness.hold(share, len(message), now, begin)
+                    self._server.pace()
+                    continue
+            done = partial(self._answer, stream_id, tally, share, units)
+            cancel = calls.start(route, message, context, done, expires_at)
             if cancel is not None:
                 self._cancels[stream_id] = cancel
+
+    def _begin(
+        self,
+        stream_id: int,
+        route: Route,
+        message: bytes,
+        context: Context,
+        tally: Tally,
+        expires_at: float | None,
+        share: Share,
+        units: int,
+    ) -> None:
+        """Start a call that has waited for its share, unless its client has given up and may have written since."""
+        done = partial(self._answer, stream_id, tally, share, units)
+        if stream_id not in self.engine.streams.open:
+            done(errors.CONTEXT_CANCELED, b"")
+        elif expires_at is not None and expires_at <= self._loop.time():
+            done(errors.CONTEXT_DEADLINE_EXCEEDED, b"")
+        elif not units:
+            done(errors.TOO_MANY_REQUESTS, b"")
+        elif (cancel := self._calls.start(route, message, context, done, expires_at)) is not None:
+            self._cancels[stream_id] = cancel
 
     def _refuse_calls(self, events: list[Event]) -> list[Event]:
         """Refuse the gRPC calls as unprocessed, and send their client to another member. Returns the other events."""
@@ -406,27 +452,40 @@ class GrpcConnection(asyncio.Protocol):
         self.finish(stream, error)
 
     @accepting_parts
-    def _answer(self, stream_id: int, tally: Tally, error: EtcdError | None, body: bytes | list[memoryview]) -> None:
+    def _answer(
+        self,
+        stream_id: int,
+        tally: Tally,
+        share: Share | None,
+        units: int,
+        error: EtcdError | None,
+        body: bytes | list[memoryview],
+    ) -> None:
         """End a unary call with its answer."""
         if error:
             tally.finished(error)
             self._fail(stream_id, error)
+            size = 0
         elif isinstance(body, list):
             tally.ok += 1
-            self._respond_in_parts(stream_id, body)
+            size = sum(map(len, body))
+            self._respond_in_parts(stream_id, body, size)
         else:
             tally.ok += 1
+            size = len(body)
             self.engine.sender.respond(stream_id, body)
+        if share is not None:
+            self._fairness.finish(share, units, size)
         if self._cancels:
             self._cancels.pop(stream_id, None)
         if not self._is_flush_scheduled:
             self._is_flush_scheduled = True
             self._server.flush_soon(self)
 
-    def _respond_in_parts(self, stream_id: int, parts: list[memoryview]) -> None:
+    def _respond_in_parts(self, stream_id: int, parts: list[memoryview], size: int) -> None:
         """Answer with one large message. Each part is freed as soon as it is written."""
         sender = self.engine.sender
-        sender.send_framed(stream_id, prefix.pack(0, sum(map(len, parts))))
+        sender.send_framed(stream_id, prefix.pack(0, size))
         for part in parts:
             sender.send_framed(stream_id, part)
         sender.finish(stream_id)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamRoute
+from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamRoute, Work
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
 from quorate.api.calls.protocols import SMALL_PARTS, CallStream, Cancel, Done, StreamDone
@@ -25,12 +25,22 @@ from quorate.wire.requests import (
     is_plain_put,
     is_plain_range,
     is_read_only,
+    plain_range_key,
     put_cost,
     txn_cost,
 )
 
 _PUT: Final = int(Op.PUT)  # looking up a member of an enum is slow in Python 3.11
 _RANGE: Final = int(Op.RANGE)
+_WRITE, _READ, _LIST = int(Work.WRITE), int(Work.READ), int(Work.LIST)
+
+
+def _write(_body: bytes) -> int:
+    return _WRITE
+
+
+def _read_or_list(body: bytes) -> int:
+    return _READ if plain_range_key(body) else _LIST
 
 
 def is_serializable(request: TxnRequest) -> bool:
@@ -53,10 +63,10 @@ class KV:
 
     def routes(self) -> dict[str, Route]:
         return {
-            "/etcdserverpb.KV/Range": Route(self.range, serves_learner=True),
-            "/etcdserverpb.KV/Put": Route(self.put),
-            "/etcdserverpb.KV/DeleteRange": Route(self.delete_range),
-            "/etcdserverpb.KV/Txn": Route(self.txn),
+            "/etcdserverpb.KV/Range": Route(self.range, serves_learner=True, work_of=_read_or_list),
+            "/etcdserverpb.KV/Put": Route(self.put, work_of=_write),
+            "/etcdserverpb.KV/DeleteRange": Route(self.delete_range, work_of=_write),
+            "/etcdserverpb.KV/Txn": Route(self.txn, work_of=_write),
             "/etcdserverpb.KV/Compact": Route(self.compact),
         }
 

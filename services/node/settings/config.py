@@ -288,6 +288,7 @@ class Quorate:
         0, "Serve gRPC after this time even if the member has not joined its cluster; 0: wait without a limit."
     )
     record_changes: bool = flag(False, "Record the user and the time of each change. All members have to know this.")
+    fair_shares: bool = flag(True, "Delay the calls of a client that floods, so that other clients do not wait.")
     console: str = flag("on", "What browsers may do at /console/: 'on', 'read-only', or 'off' for no console.")
     join: Words = flag([], "Client URLs of a running cluster; a member without data adds itself to it.")
     replace: str = flag("", "Name or id of a lost member, which --join removes first.")
