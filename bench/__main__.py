@@ -11,6 +11,7 @@ from bench.cases.auth import AUTH_CASES
 from bench.cases.backups import BACKUP_CASES
 from bench.cases.basic import CASES, Case, Context
 from bench.cases.failover import FAILOVER_CASES
+from bench.cases.floods import FLOOD_CASES
 from bench.cases.footprint import FOOTPRINT_CASES
 from bench.cases.go_client import GO_CASES, MEAN_GOAL, LoadFailedError
 from bench.cases.lists import LIST_CASES
@@ -32,6 +33,7 @@ ALL = (
     *MAINTENANCE_CASES,
     *BACKUP_CASES,
     *QUESTION_CASES,
+    *FLOOD_CASES,
     *FAILOVER_CASES,
     *GO_CASES,
 )

@@ -29,6 +29,8 @@ WORDS: Final = {
     "of_tenth": "multiple of a tenth of the data",
     "watcher_bytes": "memory per watcher",
     "put_p99_grew": "growth of the 99th percentile",
+    "p99_grew": "growth of the 99th percentile",
+    "leases_lost": "lost leases",
 }
 
 Pair = tuple[Figures, Figures]  # baseline and candidate of one round
