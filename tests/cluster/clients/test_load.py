@@ -1,6 +1,7 @@
 """`quoratectl clients`, `disconnect` and `limit` on real members (docs/load.md)."""
 
 import json
+import time
 from base64 import b64encode
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from harness.deadlines import wait_until
 from harness.nodes import members, releases
 from harness.nodes.cluster import SERVICES, paused, quorate_cluster, restart_service
 from harness.nodes.secure import Secured, secured_cluster
+from quorate.api.clients.usage import PERIOD_S
 from quorate.ctl import quoratectl
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
@@ -100,17 +102,25 @@ def watching(caller, *keys):
         stream.cancel()
 
 
-def test_clients_of_every_api_are_listed_from_another_member(site, ctl):
-    with site.grpc("lister", 1) as caller, watching(caller, b"/app/prod/a", b"/app/prod/b"):
+def rows_after_calls_of(site, ctl, user):
+    with site.grpc(user, 1) as caller, watching(caller, b"/app/prod/a", b"/app/prod/b"):
         caller.unary("KV/Put", rpc.PutRequest(key=b"/app/prod/x", value=bytes(500_000)))
         caller.unary("KV/Range", rpc.RangeRequest(key=b"/app/prod/x"))
-        with site.http("lister", 1, headers={"Connection": "close"}) as http:
+        with site.http(user, 1, headers={"Connection": "close"}) as http:
             for _ in range(12):  # on both workers, almost certainly
                 http.post("/v3/kv/range", json={"key": b64encode(b"jobs/1").decode()}).raise_for_status()
             http.get("/v1/keys?prefix=%FF%2Fx").raise_for_status()
             http.get("/v2/keys/old/key")
             http.get("/health")
-        found = rows_of(ctl, "lister")
+        return rows_of(ctl, user)
+
+
+def test_clients_of_every_api_are_listed_from_another_member(site, ctl):
+    for attempt in range(10):  # a worker's first request to /v1 or /v2 may take longer than calls are remembered
+        began = time.monotonic()
+        found = rows_after_calls_of(site, ctl, f"lister{attempt}")
+        if time.monotonic() - began < PERIOD_S:
+            break
     shown = {
         api: (row.get("prefix", row.get("prefix_base64")), row["connections"], row["watchers"])
         for api, row in found.items()
