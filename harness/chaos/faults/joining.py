@@ -43,6 +43,7 @@ Loss = Callable[[ChaosCluster, random.Random, Member, int], Awaitable[None]]  # 
 async def _removed(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
     await maintenance.remove(cluster, node, member)
     await maintenance.wipe(node)
+    node.set_flag("--replace", "")  # a new member whose --replace names nobody is refused, and told to drop the flag
 
 
 async def _wiped(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
