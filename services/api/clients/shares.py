@@ -7,8 +7,9 @@ Each connection has one `Share` for each kind of call. Work is counted in units 
 answer costs more, and an answer is expected to be as large as the recent ones of its share.
 
 - A share starts calls until it has SHARE_UNITS in progress.
-- While a quiet client is present, all shares together start calls only up to CONTENDED_UNITS. A share is quiet if its
-  work in progress stays within LIGHT_UNITS for a period. Without such a client the bound would only make batches small.
+- While a quiet client is present, all shares together start calls only up to CONTENDED_UNITS. Without one, the bound
+  would only make batches small. A share is quiet if it had only light calls, one at a time, in its last two periods with
+  calls. One period could be the beginning or the end of a flood.
 - A light call always starts if its share has nothing else to do.
 - Waiting calls start in the order of the work that their shares have received (start-time fair queueing).
 - At least CONTENDED_UNITS start in each step of STEP_S. A slow disk, a distant leader or a long list delay answers
@@ -45,11 +46,13 @@ Begin = Callable[[int], None]
 class Share:
     """The calls of one kind on one connection."""
 
-    __slots__ = ("answer_units", "peak_units", "served_units", "units", "waiting")
+    __slots__ = ("answer_units", "is_busy", "is_used", "served_units", "units", "waiting", "was_light")
 
     def __init__(self) -> None:
         self.units = 0  # in progress
-        self.peak_units = 0  # the most of `units` since the last review
+        self.is_used = False  # since the last review
+        self.is_busy = False  # it had a heavy call, or several at once, since the last review
+        self.was_light = False  # it was not busy in its last period with calls
         self.answer_units = 0  # expected of the next answer
         self.served_units = 0  # its place in the order of the waiting shares
         self.waiting: deque[tuple[Begin, int, float]] | None = None  # with size and arrival; never empty
@@ -77,11 +80,12 @@ class Shares:
         before = share.units
         if before >= SHARE_UNITS or share.waiting is not None:
             return 0
-        if self.is_contended and (before or units > LIGHT_UNITS) and (self._order or self.units >= CONTENDED_UNITS):
-            return 0
-        share.units = after = before + units
-        if after > share.peak_units:
-            share.peak_units = after
+        if before or units > LIGHT_UNITS:
+            share.is_busy = True
+            if self.is_contended and (self._order or self.units >= CONTENDED_UNITS):
+                return 0
+        share.is_used = True
+        share.units = before + units
         self.units += units
         return units
 
@@ -102,6 +106,7 @@ class Shares:
             share.waiting = deque()
             share.served_units = max(share.served_units, self._served_units)
             heappush(self._order, (share.served_units, next(self._arrivals), share))
+        share.is_busy = True
         share.waiting.append((begin, request_bytes, now))
         self._waiting_bytes += request_bytes + CALL_BYTES
         self.waiting_calls += 1
@@ -123,7 +128,6 @@ class Shares:
             self.units += units
             share.units += units
             share.served_units += units
-            share.peak_units = max(share.peak_units, share.units)
             if share.waiting is not None:
                 heappush(order, (share.served_units, next(self._arrivals), share))
             begin(units)
@@ -154,10 +158,11 @@ class Shares:
     def review(self, shares: Iterable[Share], now: float) -> None:
         """End a period of all shares, and decide whether a quiet client is present."""
         for share in shares:
-            if share.peak_units:
-                if share.peak_units <= LIGHT_UNITS and share.waiting is None:
+            if share.is_used or share.is_busy:
+                if share.was_light and not share.is_busy:
                     self._quiet_at = now
-                share.peak_units = share.units
+                share.was_light = not share.is_busy
+                share.is_used = share.is_busy = False
         self.is_contended = now < self._quiet_at + QUIET_S
 
     def _pop_call(self, share: Share) -> tuple[Begin, int]:

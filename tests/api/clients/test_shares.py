@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter, deque
 from functools import partial
+from itertools import pairwise, product
 from random import Random
 from types import SimpleNamespace
 
@@ -64,9 +65,10 @@ class Node:
 
     def meet_a_quiet_client(self):
         quiet = Share()
-        self.call(quiet)
-        self.answer()
-        self.shares.review([quiet], self.now)
+        for _ in range(2):
+            self.call(quiet)
+            self.answer()
+            self.shares.review([quiet], self.now)
         return quiet
 
     def flood(self, connections, calls, request_bytes, answer_bytes):
@@ -94,6 +96,18 @@ def test_one_connection_is_bounded_without_a_quiet_client_and_many_are_not():
     many.shares.review(many.flood(100, 10, SMALL, 0), many.now)
     many.flood(100, 10, SMALL, 0)
     assert (SHARE_UNITS, 2000) == (len(alone.started), len(many.started))
+
+
+@pytest.mark.parametrize("periods", list(product((0, 1, 2), repeat=3)), ids=str)
+def test_a_share_is_quiet_after_two_periods_of_one_call_at_a_time(periods):
+    node, share = Node(), Share()
+    for calls in periods:
+        for _ in range(calls):
+            node.call(share)
+        while node.started:
+            node.answer()
+        node.shares.review([share], node.now)
+    assert ((1, 1) in pairwise(filter(None, periods))) == node.shares.is_contended
 
 
 def test_the_bound_ends_some_time_after_the_last_quiet_call():
