@@ -8,10 +8,11 @@ import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection
 from itertools import cycle
+from pathlib import Path
 from statistics import quantiles
 from typing import Final
 
@@ -45,6 +46,7 @@ class Flood:
         with servers.running(context.product, 3, context.parent, BIG_QUOTA) as cluster:
             node = cluster.leader()
             preload(node, self.keys, bytes(VALUE_BYTES))
+            _answered(node)  # the first scrape loads code
             with grpc.insecure_channel(node.endpoint) as channel, _keeping_leases(channel) as lost:
                 _latencies_s(channel, context.warmup)
                 idle_s = _latencies_s(channel, context.seconds)
@@ -64,7 +66,10 @@ class Flood:
     @contextmanager
     def _running(self, node: servers.Node) -> Iterator[None]:
         command = ["nice", "-n", str(POLITE), *self.command(node.endpoint)]
-        with subprocess.Popen(command, cwd=servers.ROOT, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as flood:
+        silent = subprocess.DEVNULL
+        with subprocess.Popen(command, cwd=servers.ROOT, stdout=silent, stderr=silent, start_new_session=True) as flood:
+            with suppress(OSError):  # a kernel with this file shares the processor by session, whatever the niceness
+                Path(f"/proc/{flood.pid}/autogroup").write_text(str(POLITE))
             try:
                 yield
                 if flood.poll() is not None:

@@ -30,8 +30,8 @@ Set = Callable[[Message, Json, int], None]  # the same for one field of the mess
 Convert = Callable[[Json], Any]
 Write = Callable[[Any], str]
 
-PIECE_ITEMS: Final = 500  # encoding this many items takes about a millisecond
-PIECE_BYTES: Final = 256 * 1024  # and so does this size of large items
+PIECE_ITEMS: Final = 200  # encoding this many items takes about half a millisecond
+PIECE_BYTES: Final = 64 * 1024  # and so does this size of large items
 
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _WHITESPACE: Final = " \t\r\n"
