@@ -26,8 +26,9 @@ def range_buckets() -> Buckets:
 class Readers:
     """Runs deferred work: a few reads at a time, the others wait in order.
 
-    Only one `Task` runs at a time, because tasks may take minutes and must not delay ranges and history. `wake` is
-    called from a reader thread when there is something to collect.
+    Only one `Task` runs at a time, because tasks may take minutes and must not delay ranges and history. Plain
+    lists read their stretches one at a time: two would be no faster, and would keep the interpreter lock from the main
+    thread. `wake` is called from a reader thread when there is something to collect.
     """
 
     def __init__(self, wake: Callable[[], None]) -> None:
@@ -66,7 +67,11 @@ class Readers:
             return None
         if self._tasks and not any(isinstance(work, Task) for _, work in self._reading.values()):
             return self._tasks
-        return self._waiting or None
+        if not self._waiting or (
+            _reads_stretch(self._waiting[0][1]) and any(_reads_stretch(work) for _, work in self._reading.values())
+        ):
+            return None
+        return self._waiting
 
     def revisions(self) -> Iterator[int]:
         """The revisions that queued and running reads need. Compaction must keep them."""
@@ -163,6 +168,10 @@ class Readers:
             future = self._pool.submit(work.read)
             self._reading[future] = (deliver, work)
         future.add_done_callback(lambda _: self._wake())
+
+
+def _reads_stretch(work: Work) -> bool:
+    return isinstance(work, Scan) and work.reads_stretch
 
 
 def _delivered(_nothing: object) -> None:

@@ -144,6 +144,11 @@ class Scan:
         return self._joins_blobs and not self.request.count_only
 
     @property
+    def reads_stretch(self) -> bool:
+        """Whether a reader only fetches one stretch for it. A walk back to older records has no such bound."""
+        return self.can_flow and not self._walks
+
+    @property
     def is_unfinished(self) -> bool:
         """Whether the flow needs another stretch."""
         return self.flow is not None and not (self.flow.is_complete or self.flow.is_unwanted)
@@ -212,6 +217,10 @@ class Page(Scan):
     @property
     def needs_reader(self) -> bool:
         return self._fetched_records < len(self._records)
+
+    @property
+    def reads_stretch(self) -> bool:
+        return self.flow is not None
 
     def prepare(self) -> None:
         piece = next(self._pieces)

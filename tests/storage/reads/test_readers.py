@@ -9,8 +9,10 @@ from collections.abc import Iterator
 import pytest
 
 from harness import deadlines
+from quorate.proto.rpc_pb2 import RangeRequest
+from quorate.storage.reads.flows import Flow
 from quorate.storage.reads.readers import Readers
-from quorate.storage.reads.scans import Task
+from quorate.storage.reads.scans import Scan, Task
 
 
 class Short:
@@ -91,3 +93,25 @@ def test_a_full_disk_rejects_reads_that_can_fail_and_keeps_the_others(readers: R
     assert (["long", "short"], [3, 7]) == (sorted(refused), sorted(readers.revisions()))
     turn(readers, 2, delivered)
     assert [b"long", b"short"] == sorted(delivered)
+
+
+class LongList(Scan):
+    """A prepared list whose first stretch ends when the test allows it."""
+
+    def __init__(self, long: Long, walks: list[tuple[int, bytes]]) -> None:
+        self.request, self.flow, self.is_prepared, self._walks = RangeRequest(), None, True, walks
+        self._long = long
+
+    def read_stretch(self, flow: Flow, wake: object) -> None:
+        self._long.task().read()
+
+
+@pytest.mark.parametrize(("walks", "running"), [([], 1), ([(0, b"changed")], 2)])
+def test_lists_read_one_stretch_at_a_time_unless_one_may_take_long(
+    readers: Readers, long: Long, walks: list[tuple[int, bytes]], running: int
+) -> None:
+    readers.submit(lambda _: None, LongList(long, walks))
+    readers.submit(lambda _: None, LongList(long, []))
+    while readers.wants_turn:
+        readers.advance(lambda: True)
+    assert running == readers.running
