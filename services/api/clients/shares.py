@@ -8,8 +8,8 @@ answer costs more, and an answer is expected to be as large as the recent ones o
 
 - A share starts calls until it has SHARE_UNITS in progress.
 - While a quiet client is present, all shares together start calls only up to CONTENDED_UNITS. Without one, the bound
-  would only make batches small. A share is quiet if it had only light calls, one at a time, in its last two periods with
-  calls. One period could be the beginning or the end of a flood.
+  would only make batches small. A share is quiet if it had only light calls, one at a time, in its last two periods
+  with calls. One period could be the beginning or the end of a flood.
 - A light call always starts if its share has nothing else to do.
 - Waiting calls start in the order of the work that their shares have received (start-time fair queueing).
 - At least CONTENDED_UNITS start in each step of STEP_S. A slow disk, a distant leader or a long list delay answers
