@@ -13,6 +13,7 @@ from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardSta
 from quorate.consensus.start.new_cluster import force_new_cluster, record_flag, without_spent_flag
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
+from quorate.wire import limits
 from tests.consensus.start.starts import begin
 
 
@@ -58,3 +59,15 @@ def test_the_flag_is_spent_if_the_last_start_had_it(tmp_path: Path, earlier: tup
     for had_flag in earlier:
         record_flag(replace(config, force_new_cluster=had_flag))
     assert (is_alone or earlier[-1:] != (True,)) == without_spent_flag(config).force_new_cluster
+
+
+def test_a_member_that_continues_alone_keeps_the_limits(tmp_path: Path) -> None:
+    wanted = {"reports": limits.Limit(calls_per_s=5)}
+    start = begin(tmp_path)
+    start.wal.append([Entry(1, 4, EntryKind.ATTR, limits.pack(wanted))], HardState(5, 0, 1))
+    start.wal.close()
+    start = begin(tmp_path)
+    force_new_cluster(start, 7)
+    start.wal.close()
+    membership = known_membership(start.meta.membership, start.wal.recovered, 2)
+    assert (1, wanted) == (len(membership.members), membership.limits)
