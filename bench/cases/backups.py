@@ -12,7 +12,7 @@ from bench.cases.maintenance import CALL_S_MAX, fill
 from bench.generator import engine, messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.testing.ports import HOST
 
 CHANGES_PER_MEGABYTE: Final = 100  # 100,000 after a gigabyte

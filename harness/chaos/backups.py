@@ -20,7 +20,7 @@ from quorate.backup.catalog import Point
 from quorate.backup.encryption import Keys
 from quorate.backup.targets import Directory
 from quorate.ctl.files.continuous import Restoration
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.storage.db import records, schema
 from quorate.testing.members import marked, send_signal
 from quorate.wire.messages import MAIN_SHIFT

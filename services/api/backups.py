@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from quorate.api.calls.node_view import NodeView
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.node.places import MEMBER_SOCKET
 from quorate.proto import rpc_pb2
 from quorate.wire.errors import CallFailed

@@ -17,7 +17,7 @@ from quorate.backup.jobs import in_background
 from quorate.backup.shipper import Refused, Shipper, Surroundings
 from quorate.backup.sightings import Sightings
 from quorate.backup.verifier import Verifier
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.node.places import SIGHTINGS_FILE
 from quorate.node.process import board, lifecycle
 from quorate.node.settings.config import Config

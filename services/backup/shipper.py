@@ -25,7 +25,7 @@ from quorate.backup.sightings import Sightings
 from quorate.backup.targets import sentence
 from quorate.backup.writer import Writer
 from quorate.node import logs
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.node.problem_log import ProblemLog
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2

@@ -1,19 +1,13 @@
-"""Continuous backup as the launcher, the api workers and the backup process share it: the target's address, the files
-in the run directory, and the state that the process reports.
-"""
+"""The settings of the continuous backup, for the launcher and the backup: the target's address and the keys."""
 
 from __future__ import annotations
 
-import json
 import re
-from contextlib import suppress
-from dataclasses import asdict, dataclass
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from quorate.node import text_files
-from quorate.node.places import BACKUP_STATE_FILE, RENDERED_FILE
 
 S3: Final = "s3://"
 _SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*):/")
@@ -51,39 +45,6 @@ def check_packages(address: Path | Bucket) -> None:
     """ValueError if the address needs a package that is not installed."""
     if isinstance(address, Bucket) and find_spec("boto3") is None:
         raise ValueError("S3 needs a further package: pip install boto3")
-
-
-@dataclass(slots=True)
-class State:
-    """The backup as one member knows it. Times are Unix seconds, 0 for never."""
-
-    covered_at: float = 0.0  # all changes before this time can be restored
-    revision: int = 0  # the newest that can be restored
-    history: str = ""
-    shipper: str = ""  # name of the member that wrote the newest piece
-    is_shipping: bool = False
-    problem: str = ""  # why the last attempt failed
-    verified_at: float = 0.0
-    verification_problem: str = ""
-
-    @classmethod
-    def load(cls, run_path: Path) -> State:
-        """The last report of this node's backup process; an empty one if there is none."""
-        with suppress(OSError, ValueError, TypeError):
-            return cls(**json.loads((run_path / BACKUP_STATE_FILE).read_bytes()))
-        return cls()
-
-    def save(self, run_path: Path) -> None:
-        with suppress(OSError):  # the age then grows, which raises the alert
-            draft = (run_path / BACKUP_STATE_FILE).with_suffix(".draft")
-            draft.write_text(json.dumps(asdict(self)))
-            draft.replace(run_path / BACKUP_STATE_FILE)
-
-    def age_s(self, run_path: Path, now: float) -> float:
-        """Seconds of changes that the backup may lack; since the node's start if no backup is known."""
-        with suppress(OSError):
-            return max(0.0, now - (self.covered_at or (run_path / RENDERED_FILE).stat().st_mtime))
-        return now
 
 
 def secret_keys(file: Path) -> list[Any]:

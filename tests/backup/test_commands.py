@@ -12,7 +12,8 @@ from harness.programs import reference
 from quorate.api.http.rest import findings
 from quorate.backup.encryption import Keys
 from quorate.ctl import quorateutl
-from quorate.node.backups import Bucket, State, address_of, secret_keys
+from quorate.node.backup_state import State
+from quorate.node.backups import Bucket, address_of, secret_keys
 from quorate.node.settings import flags, validation
 from quorate.node.settings.config import Config
 from tests.backup.test_files import key_file

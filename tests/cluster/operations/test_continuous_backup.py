@@ -14,7 +14,7 @@ import pytest
 
 from harness.deadlines import wait_until
 from harness.nodes import processes
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.testing import Cluster, Node
 from quorate.testing.members import marked
 

@@ -12,7 +12,7 @@ from quorate.api.http.rest.models import Model
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.node.places import BACKUP_SOCKET
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc

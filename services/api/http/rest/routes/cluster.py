@@ -20,7 +20,7 @@ from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.api.metrics import activity
-from quorate.node.backups import State
+from quorate.node.backup_state import State
 from quorate.node.settings.config import Config
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
