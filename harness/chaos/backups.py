@@ -18,8 +18,8 @@ from quorate.backup import catalog
 from quorate.backup.archive import Archive
 from quorate.backup.catalog import Point
 from quorate.backup.encryption import Keys
+from quorate.backup.restore.choice import Restoration
 from quorate.backup.targets import Directory
-from quorate.ctl.files.continuous import Restoration
 from quorate.node.backup_state import State
 from quorate.storage.db import records, schema
 from quorate.testing.members import marked, send_signal

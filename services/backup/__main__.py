@@ -14,9 +14,9 @@ import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imp
 from quorate.backup import api_link, catalog
 from quorate.backup.archive import Archive, full_name
 from quorate.backup.jobs import in_background
-from quorate.backup.shipper import Refused, Shipper, Surroundings
-from quorate.backup.sightings import Sightings
-from quorate.backup.verifier import Verifier
+from quorate.backup.shipping.shipper import Refused, Shipper, Surroundings
+from quorate.backup.shipping.sightings import Sightings
+from quorate.backup.shipping.verifier import Verifier
 from quorate.node.backup_state import State
 from quorate.node.places import SIGHTINGS_FILE
 from quorate.node.process import board, lifecycle

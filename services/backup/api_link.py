@@ -11,7 +11,7 @@ from socket import socket
 from typing import Any, Final
 
 from quorate.backup.jobs import in_background
-from quorate.backup.shipper import Refused
+from quorate.backup.shipping.shipper import Refused
 from quorate.backup.targets import sentence
 from quorate.node import logs
 from quorate.node.places import BACKUP_SOCKET, MEMBER_SOCKET

@@ -9,11 +9,11 @@ from dataclasses import replace
 import pyrage
 import pytest
 
-from quorate.backup import retention
 from quorate.backup.encryption import Garbled, Keys
-from quorate.ctl.files import verification
-from quorate.ctl.files.continuous import Unreachable
-from quorate.ctl.files.replay import Mismatch
+from quorate.backup.restore import verification
+from quorate.backup.restore.choice import Unreachable
+from quorate.backup.restore.replay import Mismatch
+from quorate.backup.shipping import retention
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes
 from quorate.wire.messages import Op
@@ -61,7 +61,7 @@ def test_each_damaged_file_is_named_and_what_is_offered_can_be_restored(world, d
         DAMAGES[damage](path)
         with pytest.raises(Unreachable, match=str(path.relative_to(world.place))) as refusal:
             world.restore()
-        for revision in map(int, re.findall(r" to \S+ \(revision (\d+)\)", refusal.value.message)):
+        for revision in map(int, re.findall(r" to \S+ \(revision (\d+)\)", str(refusal.value))):
             assert states[revision] == world.restored(revision=revision)
         path.write_bytes(content)
     assert node.content() == world.restored()

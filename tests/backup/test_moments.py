@@ -6,9 +6,9 @@ import pytest
 
 from harness import seeds
 from harness.random_log import RandomLog
-from quorate.backup import shipper, writer
-from quorate.ctl.files.continuous import Unreachable
-from quorate.ctl.files.replay import UNKNOWN_TTL_S
+from quorate.backup.restore.choice import Unreachable
+from quorate.backup.restore.replay import UNKNOWN_TTL_S
+from quorate.backup.shipping import shipper, writer
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes, restoration
 from quorate.wire.messages import Op

@@ -6,10 +6,11 @@ import shutil
 
 import pytest
 
-from quorate.backup import kinship, shipper, sightings, targets, writer
-from quorate.backup.shipper import Refused
-from quorate.backup.sightings import Sightings
-from quorate.ctl.files.continuous import Unreachable
+from quorate.backup import targets
+from quorate.backup.restore.choice import Unreachable
+from quorate.backup.shipping import kinship, shipper, sightings, writer
+from quorate.backup.shipping.shipper import Refused
+from quorate.backup.shipping.sightings import Sightings
 from quorate.storage.backup import changes, restoration
 from quorate.storage.backup.changes import Source, Unreadable
 from quorate.storage.db import snapshot

@@ -12,10 +12,10 @@ from quorate.backup import catalog
 from quorate.backup.archive import Archive
 from quorate.backup.catalog import Point
 from quorate.backup.encryption import Keys
-from quorate.backup.shipper import Shipper, Surroundings
-from quorate.backup.sightings import Sightings
+from quorate.backup.restore.choice import Restoration
+from quorate.backup.shipping.shipper import Shipper, Surroundings
+from quorate.backup.shipping.sightings import Sightings
 from quorate.backup.targets import Directory
-from quorate.ctl.files.continuous import Restoration
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes, restoration

@@ -11,9 +11,9 @@ from typing import Final
 from harness.fuzzing.octets import Octets
 from harness.fuzzing.scratch import directory
 from harness.fuzzing.scratch import world as world
-from quorate.ctl.files import etcd_file
-from quorate.ctl.files.bbolt import BboltError, BboltFile
-from quorate.storage.bbolt import layout
+from quorate.storage.backup import etcd_reader
+from quorate.storage.backup.bbolt import layout
+from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
 
 SNAPSHOT: Final = Path(__file__).resolve().parents[3] / "tests" / "ctl" / "data" / "etcd-3.4-snapshot.db.gz"
 RAW, PATCHED, MADE = range(3)
@@ -69,12 +69,12 @@ def _walk(path: Path, _: Path) -> None:
 
 
 def _contents(path: Path, _: Path) -> None:
-    found = etcd_file.contents(path)
-    etcd_file.hash_kv(path, found.revision, 1)
+    found = etcd_reader.contents(path)
+    etcd_reader.hash_kv(path, found.revision, 1)
 
 
 def _convert(path: Path, target: Path) -> None:
-    etcd_file.convert(path, target)
+    etcd_reader.convert(path, target)
 
 
 def _patched(octets: Octets) -> bytes:

@@ -17,14 +17,14 @@ import click
 
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets
+from quorate.backup.restore.directory import RestoreOptions, restore
 from quorate.consensus.start import new_cluster as new_log
 from quorate.ctl.files import backup
-from quorate.ctl.files.bbolt import BboltError
-from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, kv_pb2
 from quorate.storage.backup import importer, restoration
+from quorate.storage.backup.bbolt.reader import BboltError
 from quorate.storage.backup.importer import Record, Revisions, TimeToLive, Users
 from quorate.storage.db import schema, scrub, snapshot
 from quorate.storage.db.schema import DamagedDatabase, means_damage, seal_of, sealed

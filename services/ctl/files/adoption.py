@@ -17,16 +17,16 @@ from pathlib import Path
 
 import click
 
+from quorate.backup.restore.directory import RestoreOptions, restore
 from quorate.consensus.members.membership import Member, Membership, Meta
 from quorate.consensus.start.new_cluster import FIRST_TERM
-from quorate.ctl.files.bbolt import BboltError
-from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.node import logs
 from quorate.node.launcher import etcd_data, succession
 from quorate.node.places import ADOPTION, ETCDS_MEMBER
 from quorate.node.process.default_signals import end_on_signals
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
+from quorate.storage.backup.bbolt.reader import BboltError
 from quorate.storage.db.schema import DamagedDatabase
 
 

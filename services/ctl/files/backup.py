@@ -15,17 +15,17 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from quorate.backup.restore.directory import RestoreOptions, restore
 from quorate.consensus.members.membership import Meta
 from quorate.ctl import go_text
 from quorate.ctl.commands import FileCommand, FileGroup, version_text
-from quorate.ctl.files import etcd_file, first_page
-from quorate.ctl.files.bbolt import BboltError, BboltFile
-from quorate.ctl.files.restore import RestoreOptions, restore
+from quorate.ctl.files import first_page
 from quorate.ctl.output.table import box
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings import flags
 from quorate.node.settings.config import DEFAULT_PEER_URL, Config
-from quorate.storage.backup import restoration
+from quorate.storage.backup import etcd_reader, restoration
+from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
 from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.wire import errors
@@ -142,9 +142,9 @@ def status_of(file: Path) -> Status:
     found = restoration.digests(file)
     if found.stated and found.stated != found.actual:
         raise click.ClickException("snapshot file integrity check failed. 1 errors found.")
-    if etcd_file.is_etcd_file(file):
-        of_etcd = etcd_file.contents(file)
-        etcd_file.check_records(file)
+    if etcd_reader.is_etcd_file(file):
+        of_etcd = etcd_reader.contents(file)
+        etcd_reader.check_records(file)
         return Status(of_etcd.hash, of_etcd.revision, of_etcd.live_keys, of_etcd.size_bytes, of_etcd.version)
     contents = restoration.contents(file)
     crc = restoration.checksum(file, found.content_bytes)
@@ -212,11 +212,11 @@ def restore_command(file: Path, _write_out: str, **settings: Any) -> None:
 def hashkv(file: Path, write_out: str, *, rev: int) -> None:
     """Show the hash that a member with this file answers to HashKV."""
     file = _checked(file)
-    is_of_etcd = etcd_file.is_etcd_file(file)
+    is_of_etcd = etcd_reader.is_etcd_file(file)
     if is_of_etcd:
         with BboltFile(file) as opened:
-            compact_revision = etcd_file.compactions(opened).scheduled_compact
-        revision = etcd_file.contents(file).revision
+            compact_revision = etcd_reader.compactions(opened).scheduled_compact
+        revision = etcd_reader.contents(file).revision
     else:
         contents = restoration.contents(file)
         revision, compact_revision = contents.revision, contents.compact_revision
@@ -224,7 +224,7 @@ def hashkv(file: Path, write_out: str, *, rev: int) -> None:
         raise click.ClickException(errors.FUTURE_REV.text.replace("etcdserver: ", ""))
     if 0 < rev < compact_revision:
         raise click.ClickException(errors.COMPACTED.text.replace("etcdserver: ", ""))
-    hash_of = etcd_file.hash_kv if is_of_etcd else restoration.hash_of
+    hash_of = etcd_reader.hash_kv if is_of_etcd else restoration.hash_of
     value = hash_of(file, rev or revision, compact_revision)
     row = (str(value), str(rev or revision), str(compact_revision))
     fields = {"hash": value, "hashRevision": rev or revision, "compactRevision": compact_revision}
@@ -237,7 +237,7 @@ def hashkv(file: Path, write_out: str, *, rev: int) -> None:
 def tables(file: Path, write_out: str) -> None:
     """Show each table of a member's database, with its number of rows and the size of their content."""
     file = _checked(file)
-    if etcd_file.is_etcd_file(file):
+    if etcd_reader.is_etcd_file(file):
         raise click.ClickException("this file has etcd's format and no tables: use `quorateutl snapshot status`")
     sizes = restoration.table_sizes(file)
     rows = [(size.name, str(size.rows), go_text.human_bytes(size.bytes)) for size in sizes]

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import click
 
+from quorate.backup.restore.directory import check_digest
 from quorate.ctl.commands import FileCommand
-from quorate.ctl.files import etcd_file, first_page
+from quorate.ctl.files import first_page
 from quorate.ctl.files.backup import LACKS_WRITES, log_line
-from quorate.ctl.files.bbolt import BboltError
-from quorate.ctl.files.restore import check_digest
 from quorate.node.process.lifecycle import OperatorError
-from quorate.storage.backup import restoration
+from quorate.storage.backup import etcd_reader, restoration
+from quorate.storage.backup.bbolt.reader import BboltError
 from quorate.storage.db.schema import DamagedDatabase
 
 
@@ -51,8 +51,8 @@ def _as_database(backup: Path, drafts: Path) -> Path:
         log_line(LACKS_WRITES, path=str(backup))
     if (digests := restoration.digests(backup)).stated:
         check_digest(digests)
-    if not etcd_file.is_etcd_file(backup):
+    if not etcd_reader.is_etcd_file(backup):
         restoration.contents(backup)
         return backup
-    etcd_file.convert(backup, drafts / "db")
+    etcd_reader.convert(backup, drafts / "db")
     return drafts / "db"

@@ -10,8 +10,8 @@ from typing import Final
 
 import click
 
-from quorate.ctl.files import etcd_file
-from quorate.ctl.files.bbolt import PAGE_BYTES_MAX, BboltFile
+from quorate.storage.backup import etcd_reader
+from quorate.storage.backup.bbolt.reader import PAGE_BYTES_MAX, BboltFile
 from quorate.storage.db import schema
 
 SQLITE_MAGIC: Final = b"SQLite format 3\0"
@@ -51,7 +51,7 @@ def checked(path: Path) -> Iterator[Path]:
 
 
 def _check_kind(start: bytes, name: Path) -> None:
-    if start.startswith(SQLITE_MAGIC) or etcd_file.is_etcd_start(start):
+    if start.startswith(SQLITE_MAGIC) or etcd_reader.is_etcd_start(start):
         return
     program = next((program for mark, program in PACKED.items() if start.startswith(mark)), "")
     if start[TAR_MARK] == b"ustar":

@@ -16,12 +16,12 @@ import click
 
 from quorate.ctl import go_text
 from quorate.ctl.commands import FileCommand
-from quorate.ctl.files import etcd_file
 from quorate.ctl.files.backup import log_line
 from quorate.node.launcher import ownership, run_directory
 from quorate.node.places import RUN_LINK
 from quorate.node.settings.advice import RESTORE_DATABASE
 from quorate.node.settings.config import Config
+from quorate.storage.backup import etcd_reader
 from quorate.storage.db import schema, snapshot
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.wire.backups import STORAGE_VERSION
@@ -40,7 +40,7 @@ def locked_database(config: Config) -> Iterator[Path]:
     database = config.database_path
     if not database.exists():
         raise click.ClickException(f"open {database}: no such file or directory")
-    if etcd_file.is_etcd_file(database):
+    if etcd_reader.is_etcd_file(database):
         raise click.ClickException(f"{database} is etcd's: {RESTORE_DATABASE}")
     link = Path(config.data_dir) / RUN_LINK
     run = Path(config.data_dir, link.readlink()) if link.is_symlink() else config.run_path

@@ -1,4 +1,4 @@
-"""Reads the changes of a running member's database from another process, as edits of the buckets of `etcd_file`.
+"""Reads the changes of a running member's database from another process, as edits of the buckets of `etcd_writer`.
 
 Nothing here writes or runs a checkpoint, and a transaction reads at most `SLICE_BYTES` of history. So storage notices
 no more of it than of one of its own readers.
@@ -21,13 +21,12 @@ from typing import Final, NamedTuple
 
 import google_crc32c
 
-from quorate.storage.backup import etcd_file, moments_backup
-from quorate.storage.backup.etcd_file import LEASE_ROWS, REVISION, TOMBSTONE
+from quorate.storage.backup import etcd_writer, moments_backup, v2_backup
+from quorate.storage.backup.etcd_writer import LEASE_ROWS, REVISION, TOMBSTONE
 from quorate.storage.db import schema
 from quorate.storage.db.database import damaged
 from quorate.storage.db.records import KEY_TAG, bytes_field, key_of, key_value_of
 from quorate.storage.db.schema import seal_of
-from quorate.storage.v2 import backup as v2_backup
 from quorate.storage.v2 import tables as v2_tables
 from quorate.wire.messages import MAIN_SHIFT, SUBS_MAX
 
@@ -198,7 +197,7 @@ def contradicts(connection: sqlite3.Connection, position: Position) -> bool:
 
 def tables_of(connection: sqlite3.Connection) -> Content:
     """The content of the `TABLES`."""
-    return {LEASES: etcd_file.leases(connection.execute(LEASE_ROWS))} | etcd_file.auth(connection) | _v2(connection)
+    return {LEASES: etcd_writer.leases(connection.execute(LEASE_ROWS))} | etcd_writer.auth(connection) | _v2(connection)
 
 
 class Follower:
@@ -236,12 +235,12 @@ class Follower:
         """Reads only the parts whose sums have changed. All reads come before the first change of this object."""
         before, sums = self._sums, _sums(connection)
         rows = set(connection.execute(LEASE_ROWS)) if sums.leases != before.leases else None
-        granted = {} if rows is None else etcd_file.leases(rows - self._lease_rows)
-        changed = etcd_file.auth(connection) if sums.users != before.users else {}
+        granted = {} if rows is None else etcd_writer.leases(rows - self._lease_rows)
+        changed = etcd_writer.auth(connection) if sums.users != before.users else {}
         changed |= _v2(connection) if sums.v2 != before.v2 else {}
         edits: list[Edit] = [(name, EVERYTHING, None) for name in TABLES if before.leases is None]
         if rows is not None:
-            edits += [(LEASES, etcd_file.lease_key(lease), None) for lease, *_ in self._lease_rows - rows]
+            edits += [(LEASES, etcd_writer.lease_key(lease), None) for lease, *_ in self._lease_rows - rows]
             edits += [(LEASES, key, value) for key, value in granted.items()]
             self._lease_rows = rows
         for name, content in changed.items():

@@ -8,7 +8,7 @@ from pathlib import Path
 from struct import Struct
 from typing import Final
 
-from quorate.storage.bbolt.writer import Bucket, leaves
+from quorate.storage.backup.bbolt.writer import Bucket, leaves
 from quorate.storage.db import schema
 from quorate.storage.mvcc import moments
 

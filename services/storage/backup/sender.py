@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 from quorate.node import logs
 from quorate.node.disk.space import is_full
 from quorate.proto import rpc_pb2
-from quorate.storage.backup.etcd_file import etcd_file
+from quorate.storage.backup.etcd_writer import etcd_file
 from quorate.storage.db import schema
 from quorate.wire import system
 from quorate.wire.backups import SIZE

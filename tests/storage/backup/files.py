@@ -8,7 +8,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from quorate.proto import rpc_pb2
-from quorate.storage.backup.etcd_file import etcd_file
+from quorate.storage.backup.etcd_writer import etcd_file
 from quorate.storage.db import schema
 from quorate.wire.backups import DIGEST_BYTES, SIZE
 from tests.storage.member import Member

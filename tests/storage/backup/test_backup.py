@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.deadlines import wait_until
-from quorate.ctl.files import etcd_file
-from quorate.storage.backup import sender
+from quorate.storage.backup import etcd_reader, sender
 from tests.storage.backup.files import KEYS, VALUE, content_of, received
 from tests.storage.member import Member
 
@@ -25,7 +24,7 @@ def test_a_backup_is_of_the_moment_it_began(
         member.state.commit()
     file = tmp_path / "etcd.db"
     file.write_bytes(content_of(received(stream)))
-    found = etcd_file.contents(file)
+    found = etcd_reader.contents(file)
     assert (KEYS + 1, KEYS) == (found.revision, found.live_keys)
 
 

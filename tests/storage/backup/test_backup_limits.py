@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from harness.deadlines import wait_until
-from quorate.ctl.files import etcd_file as reader
 from quorate.proto import rpc_pb2
-from quorate.storage.backup import etcd_file, restoration, sender
+from quorate.storage.backup import etcd_reader as reader
+from quorate.storage.backup import etcd_writer, restoration, sender
 from quorate.storage.db import schema
 from quorate.storage.db.records import frame_bytes, varint
 from quorate.wire.messages import Op
@@ -57,9 +57,9 @@ def test_all_encodings_of_a_length_agree(size: int) -> None:
     length_bytes = len(varint(size))
     field_bytes = 1 + length_bytes + size
     with closing(sqlite3.connect(":memory:")) as connection:
-        both = (
-            f"SELECT {etcd_file._varint_bytes(str(size))}, {etcd_file._varint_bytes(str(field_bytes), is_framed=True)}"
-        )
+        plain = etcd_writer._varint_bytes(str(size))
+        framed = etcd_writer._varint_bytes(str(field_bytes), is_framed=True)
+        both = f"SELECT {plain}, {framed}"
         assert (length_bytes, length_bytes) == connection.execute(both).fetchone()
     assert 1 + length_bytes == frame_bytes(field_bytes)
 

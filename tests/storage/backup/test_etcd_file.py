@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ctl.files import etcd_file as reader
-from quorate.ctl.files.bbolt import BboltFile
 from quorate.proto import auth_pb2, kv_pb2, rpc_pb2
+from quorate.storage.backup import etcd_reader as reader
+from quorate.storage.backup.bbolt.reader import BboltFile
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.wire.messages import Op
 from quorate.wire.v2 import Ecode, Method, Request, V2Error, Wait

@@ -10,8 +10,8 @@ from typing import Any
 import click
 import pytest
 
+from quorate.backup.restore.directory import RestoreOptions, restore
 from quorate.ctl.files import backup
-from quorate.ctl.files.restore import RestoreOptions, restore
 from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, kv_pb2
 from quorate.storage.backup import importer, restoration

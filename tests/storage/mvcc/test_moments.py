@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from quorate.ctl.files import etcd_file as backups
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.proto import explore_pb2 as explore
+from quorate.storage.backup import etcd_reader as backups
 from quorate.storage.backup import restoration
 from quorate.storage.db import schema
 from quorate.storage.machine.apply import EXPIRE

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ctl.files.bbolt import BboltError, BboltFile
-from quorate.ctl.files.etcd_file import is_etcd_file
 from quorate.proto import auth_pb2, kv_pb2
+from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
+from quorate.storage.backup.etcd_reader import is_etcd_file
 
-SNAPSHOT = Path(__file__).parents[1] / "data" / "etcd-3.4-snapshot.db.gz"
+SNAPSHOT = Path(__file__).parents[3] / "ctl" / "data" / "etcd-3.4-snapshot.db.gz"
 # 30 puts (key1 to key30), a delete of key3, a second put of key4, a put under a lease; a user, a role.
 
 

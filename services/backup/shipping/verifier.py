@@ -11,13 +11,13 @@ from typing import Any, Final
 
 from quorate.backup.archive import Archive, Verdict
 from quorate.backup.jobs import in_background
-from quorate.backup.shipper import Refused, Shipper
+from quorate.backup.shipping.shipper import Refused, Shipper
 from quorate.node import logs
 from quorate.node.launcher.succession import python
 from quorate.node.settings.config import Config
 from quorate.wire import system
 
-PROGRAM: Final = "quorate.ctl.files.verification"
+PROGRAM: Final = "quorate.backup.restore.verification"
 SCRATCH: Final = "verifying"  # in the member's directory
 RETRY_S: Final = 3600.0  # after a failure
 TIME_S_MAX: Final = 6 * 3600.0

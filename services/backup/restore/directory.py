@@ -1,4 +1,4 @@
-"""`quorateutl snapshot restore`: create the data directory of one member of a new cluster from a backup.
+"""Creates the data directory of one member of a new cluster from a backup.
 
 The data is written to a temporary directory beside the target, which is renamed as the last step. So an interrupted
 restore leaves nothing from which a node would start.
@@ -13,16 +13,15 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import click
-
 from quorate.consensus.log.segments import write_durably
 from quorate.consensus.members.membership import Meta
 from quorate.consensus.start import new_cluster as log
-from quorate.ctl.files import etcd_file
 from quorate.node.disk.directories import sync_directory
 from quorate.node.launcher import run_directory
 from quorate.node.places import ETCDS_MEMBER, LOCK_FILE, RUN_LINK
+from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
+from quorate.storage.backup import etcd_reader
 from quorate.storage.backup import restoration as database
 from quorate.storage.db import schema
 
@@ -43,7 +42,7 @@ class RestoreOptions:
 
 
 def restore(backup: Path, config: Config, options: RestoreOptions, meta: Meta | None = None) -> Meta:
-    """Create the data directory that `config` names. Returns the initial membership. ClickException, OperatorError,
+    """Create the data directory that `config` names. Returns the initial membership. OperatorError,
     DamagedDatabase or BboltError if that fails.
     """
     check_free(config)
@@ -56,12 +55,12 @@ def restore(backup: Path, config: Config, options: RestoreOptions, meta: Meta | 
 
 
 def check_free(config: Config) -> None:
-    """ClickException if the directories that `config` names hold data."""
+    """OperatorError if the directories that `config` names hold data."""
     directory = Path(config.data_dir)
     if directory.exists() and not _is_free(directory):
-        raise click.ClickException(f'data-dir "{directory}" not empty or could not be read')
+        raise OperatorError(f'data-dir "{directory}" not empty or could not be read')
     if config.wal_dir and not _is_empty(config.wal_path) and not _is_begun(directory / LOG_BEGUN, config.wal_path):
-        raise click.ClickException(f'wal-dir "{config.wal_path}" exists')
+        raise OperatorError(f'wal-dir "{config.wal_path}" exists')
 
 
 def create(config: Config, options: RestoreOptions, meta: Meta, write_database: Callable[[Path], None]) -> None:
@@ -98,12 +97,12 @@ def create(config: Config, options: RestoreOptions, meta: Meta, write_database: 
 
 
 def check_digest(found: database.Digests) -> None:
-    """ClickException unless the file ends with the SHA-256 of its other bytes."""
+    """OperatorError unless the file ends with the SHA-256 of its other bytes."""
     if not found.stated:
-        raise click.ClickException("snapshot missing hash but --skip-hash-check=false")
+        raise OperatorError("snapshot missing hash but --skip-hash-check=false")
     if found.stated != found.actual:
         stated, actual = (_as_go(digest) for digest in (found.stated, found.actual))
-        raise click.ClickException(f"expected sha256 {stated}, got {actual}")
+        raise OperatorError(f"expected sha256 {stated}, got {actual}")
 
 
 def _as_go(digest: bytes) -> str:
@@ -140,8 +139,8 @@ def _begin(note: Path, log_directory: Path) -> None:
 
 
 def _write_database(backup: Path, content_bytes: int, target: Path) -> None:
-    if etcd_file.is_etcd_file(backup):
-        etcd_file.convert(backup, target)
+    if etcd_reader.is_etcd_file(backup):
+        etcd_reader.convert(backup, target)
     else:
         if schema.has_wal(backup):
             database.contents(backup)  # the two files may have been copied at different moments

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from harness.programs.etcd import newest_tool
-from quorate.ctl.files.bbolt import BboltFile
-from quorate.storage.bbolt.writer import LEAF_BYTES, PAGE_BYTES, File, bucket_of
+from quorate.storage.backup.bbolt.reader import BboltFile
+from quorate.storage.backup.bbolt.writer import LEAF_BYTES, PAGE_BYTES, File, bucket_of
 
 KEYS = st.binary(min_size=1, max_size=40)
 VALUES = st.one_of(st.binary(max_size=60), st.integers(0, 3 * LEAF_BYTES).map(bytes))

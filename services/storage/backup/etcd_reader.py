@@ -15,13 +15,12 @@ from typing import Final, Protocol
 import google_crc32c
 from google.protobuf.message import DecodeError
 
-from quorate.ctl.files.bbolt import BboltError, BboltFile
 from quorate.proto import auth_pb2, kv_pb2
-from quorate.storage.backup import importer, moments_backup
+from quorate.storage.backup import importer, moments_backup, v2_backup
+from quorate.storage.backup.bbolt.layout import HEAD, MAGIC
+from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
 from quorate.storage.backup.importer import Record, Revisions, TimeToLive, Users
-from quorate.storage.bbolt.layout import HEAD, MAGIC
 from quorate.storage.db.records import read_varint
-from quorate.storage.v2 import backup as v2_backup
 
 _REVISION: Final = Struct(">QcQ")
 _TOMBSTONE: Final = b"t"

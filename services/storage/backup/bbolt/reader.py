@@ -1,6 +1,6 @@
 """Read bbolt files: the B+ tree in which etcd keeps its data (its `member/snap/db` and its snapshots).
 
-The layout is in `storage.bbolt.layout`. A bucket's value names its root page, or holds its only page inline. Files are
+The layout is in `layout.py`. A bucket's value names its root page, or holds its only page inline. Files are
 read through a memory map, in one pass in key order, and never written.
 """
 
@@ -12,7 +12,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, NamedTuple
 
-from quorate.storage.bbolt.layout import (
+from quorate.storage.backup.bbolt.layout import (
     BRANCH,
     BRANCH_PAGE,
     BUCKET,

@@ -16,7 +16,7 @@ from itertools import accumulate, chain
 from struct import pack
 from typing import Final, NamedTuple
 
-from quorate.storage.bbolt.layout import (
+from quorate.storage.backup.bbolt.layout import (
     BRANCH,
     BRANCH_PAGE,
     BUCKET,

@@ -16,14 +16,14 @@ from math import inf
 from random import Random
 from typing import Any, Final
 
-from quorate.backup import full_backup, retention
 from quorate.backup.archive import Archive, Base, Verdict, full_name, segment_after
 from quorate.backup.jobs import in_background
-from quorate.backup.kinship import Confirm, Kin, Kinship
 from quorate.backup.pieces import Header
-from quorate.backup.sightings import Sightings
+from quorate.backup.shipping import full_backup, retention
+from quorate.backup.shipping.kinship import Confirm, Kin, Kinship
+from quorate.backup.shipping.sightings import Sightings
+from quorate.backup.shipping.writer import Writer
 from quorate.backup.targets import sentence
-from quorate.backup.writer import Writer
 from quorate.node import logs
 from quorate.node.backup_state import State
 from quorate.node.problem_log import ProblemLog

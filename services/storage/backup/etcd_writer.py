@@ -13,12 +13,11 @@ from struct import Struct
 from typing import Any, Final
 
 from quorate.proto import rpc_pb2
-from quorate.storage.backup import moments_backup
-from quorate.storage.bbolt.writer import Bucket, File, bucket_of, leaves
+from quorate.storage.backup import moments_backup, v2_backup
+from quorate.storage.backup.bbolt.writer import Bucket, File, bucket_of, leaves
 from quorate.storage.db import schema
 from quorate.storage.db.database import damaged
 from quorate.storage.db.records import integer_field
-from quorate.storage.v2 import backup as v2_backup
 from quorate.wire.backups import STORAGE_VERSION
 from quorate.wire.messages import MAIN_SHIFT, SUBS_MAX
 

@@ -10,7 +10,7 @@ from typing import Final
 from quorate.backup import pieces
 from quorate.backup.archive import Archive
 from quorate.backup.pieces import Header
-from quorate.backup.sightings import Sightings
+from quorate.backup.shipping.sightings import Sightings
 from quorate.storage.backup.changes import Follower
 
 PIECE_BYTES: Final = 4 << 20  # a piece is closed early when it has so much

@@ -1,6 +1,6 @@
 """Verifies a continuous backup: restores its newest state, compares that with the member, and reads all other files.
 
-The backup process runs `python -m quorate.ctl.files.verification HISTORY SCRATCH ITS_PID` and reads a JSON report.
+The backup process runs `python -m quorate.backup.restore.verification HISTORY SCRATCH ITS_PID` and reads a JSON report.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from typing import Any, Final, NamedTuple
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.backup.archive import Archive, BadFile, full_name
 from quorate.backup.catalog import History, Point, Segment, state_of
+from quorate.backup.restore import replay
+from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.targets import sentence, spare_bytes
-from quorate.ctl.files import replay
-from quorate.ctl.files.continuous import Restoration, Unreachable
 from quorate.node.process import lifecycle
 from quorate.node.settings import config as configuration
 from quorate.storage.backup import changes, restoration
@@ -49,7 +49,7 @@ def verify(archive: Archive, history: str, database: Path, scratch: Path) -> dic
     try:
         report |= _restore_newest(job, database, scratch)
     except Unreachable as error:
-        problems = [error.message.splitlines()[0].partition(";")[0]]
+        problems = [str(error).splitlines()[0].partition(";")[0]]
     except (replay.Mismatch, schema.DamagedDatabase) as error:
         problems = [str(error)]
     report["needs_full_backup"] = bool(problems or job.bad)

@@ -16,12 +16,11 @@ from quorate.backup import pieces
 from quorate.backup.archive import Archive, BadFile, full_name
 from quorate.backup.catalog import Point, Segment
 from quorate.backup.pieces import Header
-from quorate.ctl.files import etcd_file
-from quorate.ctl.files.bbolt import BboltError, BboltFile
 from quorate.proto import kv_pb2
-from quorate.storage.backup import changes, restoration
+from quorate.storage.backup import changes, etcd_reader, restoration
+from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
 from quorate.storage.backup.changes import EVERYTHING, KEYS, LEASES, META, MOMENTS, TABLES, Edit, Step
-from quorate.storage.backup.etcd_file import LEASE_ID_TAG, NUMBER, TTL_TAG, lease_key
+from quorate.storage.backup.etcd_writer import LEASE_ID_TAG, NUMBER, TTL_TAG, lease_key
 from quorate.storage.db.records import integer_field
 from quorate.wire import system
 
@@ -48,13 +47,13 @@ def write_database(archive: Archive, segment: Segment, point: Point, target: Pat
     name, copy = full_name(base.history, base.segment), target.with_name("full.tmp")
     try:
         path = archive.full_file(name, copy)
-        with etcd_file.opened(path) as file, TemporaryFile(dir=target.parent) as spool:
+        with etcd_reader.opened(path) as file, TemporaryFile(dir=target.parent) as spool:
             if dict(file.items(META)).get(b"consistent_index") != NUMBER.pack(base.position.applied_index):
                 raise BadFile(name, "is the full backup of another moment")
             overlay = Overlay(file, base, spool)
             with closing(_read_pieces(archive, base.history, way)) as read:
                 last = overlay.replay(read, point)
-            etcd_file.write_database(overlay, target)
+            etcd_reader.write_database(overlay, target)
     except BboltError as error:
         raise BadFile(name, f"is damaged: {error}") from None
     finally:

@@ -1,0 +1,1 @@
+"""From the database of a running member to the files at a target."""
