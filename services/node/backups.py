@@ -11,6 +11,17 @@ from quorate.node import text_files
 
 S3: Final = "s3://"
 _SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*):/")
+_REMOTE: Final = re.compile(
+    r"""
+      [^/]*[:@\\]                       # host:/export, user@host, rclone's remote:path, \\server\share
+    | //[^/]                            # //server/share
+    | .*://                             # a URL behind a directory
+    | \w{2,6}\W?//                      # s3//bucket
+    | \d+(\.\d+){3}(/|$)                # an IP address
+    | [\w.-]+\.(com|net|org|io|cloud)/  # a host name
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
 _BUCKET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{1,254}")
 _FORMS: Final = "write a directory or s3://BUCKET/PREFIX"
 _NEW_KEY: Final = "make a key file with `age-keygen -o FILE`"
@@ -36,8 +47,16 @@ def address_of(text: str) -> Path | Bucket:
         return Path(text[len("file://") :]).absolute()
     if scheme := _SCHEME.match(text):
         raise ValueError(f"{scheme[1]}: is no kind of target: {_FORMS}")
-    if not text or "\0" in text:
+    if not text.strip() or "\0" in text:
         raise ValueError(f"this is no target: {_FORMS}")
+    if text != text.strip():
+        raise ValueError("the place begins or ends with a space: remove it")
+    if text.startswith("~"):
+        raise ValueError("only a shell replaces ~: write the whole path")
+    if _REMOTE.match(text):
+        raise ValueError(
+            "this looks like a place on another machine: write s3://BUCKET/PREFIX, or mount it and write the whole path"
+        )
     return Path(text).absolute()
 
 

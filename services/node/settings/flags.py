@@ -143,7 +143,7 @@ def shown(name: str, text: str) -> str:
     if name == "discovery-user":
         user, colon, password = text.partition(":")
         return user + colon + HIDDEN * bool(password)
-    if name == "backup-to" and "://" in text and ("@" in text or "?" in text):  # refused, and may hold keys
+    if name == "backup-to" and re.match(r"(?!/[^:]*$).*[@?]", text):  # refused, and may hold keys
         return HIDDEN
     return HIDDEN if name == "discovery-password" and text else text
 

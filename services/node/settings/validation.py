@@ -65,6 +65,9 @@ def warnings(config: Config) -> list[str]:
         found.append("use default bcrypt cost instead of the invalid given cost")
     if config.name == "default":
         found.append("it is recommended to set the member name with --name")
+    if config.backup_to and not config.backup_to.lower().startswith(("/", "s3://", "file://")):
+        place = Path(config.backup_to).absolute()
+        found.append(f"--backup-to is relative, so the backup is in {place} on this machine: write the whole path")
     return [*found, *_odd_texts(config), *_unreachable(config)]
 
 
