@@ -41,8 +41,13 @@ class Keys:
         _Streams(source, write).run(pyrage.encrypt_io, [self._identities[0].to_public()])
 
     def decrypt(self, source: Reader, write: Write) -> None:
-        """Copy a stream, decrypted if it is encrypted. WrongKey or Garbled if that is impossible."""
-        start = source.read(len(MAGIC))
+        """Copy a stream, decrypted if it is encrypted. WrongKey or Garbled if that is impossible.
+
+        An error of `source` or `write` is raised unchanged.
+        """
+        start = b""
+        while len(start) < len(MAGIC) and (block := source.read(len(MAGIC) - len(start))):
+            start += block
         if start != MAGIC:
             write(start)
             _copy(source, write)

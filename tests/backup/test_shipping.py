@@ -277,6 +277,7 @@ def test_a_replaced_database_is_opened_again(world):
 def test_a_target_on_the_disk_of_the_member_leaves_it_room(tmp_path, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: (100 << 30, 0, targets.RESERVE_BYTES + 10))
     target = targets.Directory(tmp_path / "target", tmp_path)
+    target.create("a")
     with pytest.raises(OSError, match="left to the member's data"), target.writing("a/file") as write_block:
         write_block(bytes(11))
     assert [] == os.listdir(tmp_path / "target" / "a")  # noqa: PTH208 - names
