@@ -126,6 +126,8 @@ class Archive:
         return self.read_piece(history, segment, number)[0]
 
     def write_piece(self, header: Header, body: bytes) -> None:
+        if header.number == 0:
+            self.target.create(f"{ROOT}/{header.history}/{header.segment}")
         self.write(piece_name(header.history, header.segment, header.number), io.BytesIO(pieces.pack(header, body)))
 
     def read(self, name: str, write: Write) -> None:
