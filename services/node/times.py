@@ -1,4 +1,4 @@
-"""Past times as people type them: `14:05`, `yesterday 14:05`, `10m`, `1h30m ago`, `2026-03-01T14:05:00+01:00`.
+"""Past times as people type or paste them: `14:05`, `yesterday 14:05`, `10m`, `Sun Mar  1 14:05:00 UTC 2026`.
 
 A time selects the state that a restore brings back, so nothing is guessed: a text with two readings is refused.
 The caller supplies the clock. A zone of None is the zone of this machine, as for `datetime.astimezone`.
@@ -6,12 +6,15 @@ The caller supplies the clock. A zone of None is the zone of this machine, as fo
 
 from __future__ import annotations
 
+import os
 import re
 from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from pathlib import Path
 from typing import Final
-from zoneinfo import ZoneInfo
+from zoneinfo import TZPATH, ZoneInfo
 
-TEXT_CHARACTERS_MAX: Final = 100  # the longest form, with nanoseconds and a zone's name, has about 70
+TEXT_CHARACTERS_MAX: Final = 100  # the longest form, with nanoseconds and a zone's name, has about 80
+YEARLESS_DAYS_MAX: Final = 183  # a day without a year is last year's only if it is nearer than this year's
 EXAMPLES: Final = "10m, 14:05, yesterday 14:05 or 2026-03-01T14:05:00+01:00"
 UNIT_S: Final = {
     name: seconds
@@ -28,21 +31,43 @@ UNIT_S: Final = {
 _FLAGS: Final = re.ASCII | re.IGNORECASE
 _AMOUNT: Final = r"(\d+(?:\.\d+)?) ?([a-z]+)"
 _DURATION: Final = re.compile(rf"(?:(?:now ?)?- ?)?(?P<amounts>(?:{_AMOUNT},? ?)+)", _FLAGS)
-_DAY: Final = r"today|yesterday|\d{4}-\d\d?-\d\d?"
+_MONTHS: Final = "january february march april may june july august september october november december".split()  # noqa: SIM905
+_WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_MONTH: Final = "(?:sept|" + "|".join(f"{name}|{name[:3]}" for name in _MONTHS) + ")"
+_WEEKDAY: Final = "(?:" + "|".join(f"{name}|{name[:3]}" for name in _WEEKDAYS) + ")"
+_DAY: Final = (
+    r"today|yesterday|\d{4}[-/.]\d\d?[-/.]\d\d?"
+    rf"|(?:{_MONTH}\.? \d\d?|\d\d?\.?[ /-]{_MONTH})(?:(?:,? |[/-])\d{{4}})?"
+)
 _OFFSET: Final = r"(?:utc|gmt)?([+-])(\d\d?)(?::?([0-5]\d))?"
+_NO_ZONE: Final = rf"(?!(?:today|yesterday|on|{_MONTH}|{_WEEKDAY})\b)"
+_ABBREVIATION: Final = rf"{_NO_ZONE}(?!(?:[ap]m|ago|last|next|past)\b)(?:(?-i:[A-Z]{{3,5}})|[a-z]{{2,3}}t|utc)"
 _CLOCK: Final = re.compile(
-    rf"(?:(?P<day>{_DAY})(?:t|_|,? (?:at )?))?"
+    rf"(?:(?:(?P<weekday>{_WEEKDAY}),? )?(?P<day>{_DAY})(?:t|_|(?<=/\d{{4}}):|,? (?:at |- |@ )?))?"
     r"(?P<hour>\d\d?)(?::(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?|(?= ?[ap]m\b))"
-    r"(?: ?(?P<half>[ap]m)\b)?"
-    # A name behind an offset only repeats it, as in the times that Go and `describe` print.
-    rf"(?: ?(?P<offset>{_OFFSET})(?: [a-z]+| \([^()]+\))?| ?(?P<zone>[a-z][\w/+-]*))?",
+    r"(?: ?(?P<half>[ap]m)\b)?(?: (?P<year>\d{4}))?"
+    # A name behind an offset only repeats it, as in the times that Go, JavaScript and `describe` print.
+    rf"(?: ?(?P<offset>{_OFFSET})"
+    rf"(?: (?P<echo>{_ABBREVIATION}|[+-]\d{{2,4}})| \((?:{_ABBREVIATION}|\w+/[\w/+-]+|[a-z ]+ time)\))?"
+    rf"| ?(?P<zone>{_NO_ZONE}[a-z][\w/+-]*))?"
+    rf"(?(year)|(?: (?P<late_year>\d{{4}}))?)(?(day)|(?:,? (?:on )?(?P<late_day>{_DAY}))?)",
     _FLAGS,
 )
+_REWRITES: Final = (  # pasted text -> a form of `_CLOCK`
+    (r"""^[\["'\u201c](.+)[\]"'\u201d]$""", r"\1"),
+    (r" m=[+-][\d.]+$", ""),  # Go's reading of the monotonic clock
+    (r"^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)", r"\1-\2-\3T\4:\5:\6"),  # the basic format of ISO 8601
+    (r"^[IWEF](0[1-9]|1[0-2])(\d\d) ", lambda found: f"{_MONTHS[int(found[1]) - 1][:3]} {found[2]} "),  # Kubernetes
+)
+_POSIX_ZONE: Final = re.compile(r"(?:[a-z]{3,}|<[\w+-]{3,}>)[+-]?\d.*|utc|gmt|", _FLAGS)
 _REFUSALS: Final = (  # texts that look like a time -> the reason
     (r"[+-]?\d+", "could be a revision or a time: add a unit, as in 10m, or put @ before seconds since 1970"),
     (_DAY, "is a whole day: add a time of day, such as 00:00"),
     (r"(tomorrow|in |\+|now ?\+).*", "is in the future"),
-    (r"\d\d?[/.-]\d\d?[/.-]\d\d.*", "leaves the order of day and month open: write the date as YYYY-MM-DD"),
+    (
+        r"(?:[a-z]+,? )?\d\d?[/.-]\d\d?[/.-]\d\d.*",
+        "leaves the order of day and month open: write the date as YYYY-MM-DD",
+    ),
 )
 
 
@@ -64,9 +89,22 @@ def parse(text: str, now: datetime, zone: tzinfo | None = None) -> datetime:
         raise BadTime(f"{words!r} is not in the calendar: check the range of each number") from None
     if instant.timestamp() > now.timestamp():
         clock = _CLOCK.fullmatch(words)
-        hint = f"; for the day before, write 'yesterday {words}'" if clock and not clock["day"] else ""
+        hint = f"; for the day before, write 'yesterday {words}'" if clock and not _day_word(clock) else ""
         raise BadTime(f"{words!r} is in the future: it is now {describe(now.astimezone(instant.tzinfo))}{hint}")
     return instant
+
+
+def last_ms(text: str, now: datetime, zone: tzinfo | None = None) -> int:
+    """The last millisecond since 1970 that a text includes; BadTime as for `parse`.
+
+    The store records whole seconds, so a time includes all of its second: `14:05` ends at 14:05:00.999, and `now` up to
+    a second after `now`. A text with a fraction of a second means exactly that instant.
+    """
+    instant, words = parse(text, now, zone), _normalized(text)
+    clock = _CLOCK.fullmatch(words)
+    is_exact = bool(clock["fraction"]) if clock else words.startswith("@") and "." in words
+    seconds = int(instant.replace(microsecond=0).timestamp())
+    return seconds * 1000 + (instant.microsecond // 1000 if is_exact else 999)
 
 
 def is_relative(text: str) -> bool:
@@ -99,8 +137,12 @@ def zone_named(name: str) -> tzinfo:
 
 
 def _normalized(text: str) -> str:
-    words = " ".join(text.split())
-    return words if len(words) <= TEXT_CHARACTERS_MAX else f"{words[:TEXT_CHARACTERS_MAX]}..."
+    words = " ".join(text.replace("\u2212", "-").split())
+    if len(words) > TEXT_CHARACTERS_MAX:
+        return f"{words[:TEXT_CHARACTERS_MAX]}..."
+    for pattern, replacement in _REWRITES:
+        words = re.sub(pattern, replacement, words, flags=re.ASCII)
+    return words
 
 
 def _instant(words: str, now: datetime, zone: tzinfo | None) -> datetime:
@@ -133,8 +175,15 @@ def _length(amounts: str) -> timedelta:
 def _on_the_clock(clock: re.Match[str], now: datetime, zone: tzinfo | None) -> datetime:
     name = clock["offset"] or clock["zone"] or ""
     named = _zone(name) if name else None
+    if named and (echo := _zone(clock["echo"] or "")) and echo.utcoffset(None) != named.utcoffset(None):
+        raise BadTime("has two time zones: keep one")
     zone = named or zone
-    wall = datetime.combine(_day(clock["day"] or "today", now.astimezone(zone).date()), _time_of_day(clock))
+    if zone is None:
+        _check_machine_zone()
+    wall = datetime.combine(_day(clock, now.astimezone(zone).date()), _time_of_day(clock))
+    weekday = _WEEKDAYS[wall.weekday()]
+    if not weekday.startswith((clock["weekday"] or "").lower()):
+        raise BadTime(f"has the wrong weekday: {wall:%Y-%m-%d} is a {weekday.title()}")
     readings = _readings(wall, zone)
     if not readings:
         raise BadTime("did not occur, because the clocks were put forward over it: add an offset or use another time")
@@ -148,14 +197,32 @@ def _on_the_clock(clock: re.Match[str], now: datetime, zone: tzinfo | None) -> d
     return readings[0]
 
 
-def _day(word: str, today: date) -> date:
-    match word.lower():
-        case "today":
-            return today
-        case "yesterday":
-            return today - timedelta(days=1)
-        case _:
-            return date(*map(int, word.split("-")))
+def _check_machine_zone() -> None:
+    """The C library takes a TZ that it does not know as UTC."""
+    name = os.environ.get("TZ", "").removeprefix(":")
+    folders = [os.environ["TZDIR"]] if os.environ.get("TZDIR") else TZPATH
+    if not _POSIX_ZONE.fullmatch(name) and not any(Path(folder, name).is_file() for folder in folders):
+        raise BadTime(f"needs a time zone, but TZ={name[:40]!r} is unknown here: correct TZ, or add UTC or an offset")
+
+
+def _day_word(clock: re.Match[str]) -> str:
+    return (clock["day"] or clock["late_day"] or "").lower()
+
+
+def _day(clock: re.Match[str], today: date) -> date:
+    word, year = _day_word(clock), clock["year"] or clock["late_year"]
+    numbers, name = re.findall(r"\d+", word), re.search(_MONTH, word)
+    if year and not (name and len(numbers) == 1):
+        raise BadTime(f"has the stray number {year}: write an offset with its sign, and a date as YYYY-MM-DD")
+    if not numbers:
+        return today - timedelta(days=word == "yesterday")
+    if not name:
+        return date(*map(int, numbers))
+    month, day = [each[:3] for each in _MONTHS].index(name[0][:3]) + 1, int(numbers[0])
+    if year := year or "".join(numbers[1:]):
+        return date(int(year), month, day)
+    found = date(today.year, month, day)
+    return found.replace(year=today.year - 1) if (found - today).days > YEARLESS_DAYS_MAX else found
 
 
 def _time_of_day(clock: re.Match[str]) -> time:

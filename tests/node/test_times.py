@@ -22,7 +22,16 @@ UNDERSTOOD = {
         *("2026-10-25t14:05:00+01:00", "2026-10-25 14:05 +0100", "14:05+01", "14:05 UTC+1", "2026-10-25_14:05"),
         "2026-10-25 14:05:00 +0100 CET",
     ],
-    "2026-10-24T14:05:00+02:00": ["yesterday 14:05", "Yesterday at 14:05", "yesterday, 2:05pm"],
+    "2026-10-25T14:05:00+04:00": ["2026-10-25 14:05:00 +0400 +04", "Sun Oct 25 14:05:00 +04 2026"],
+    "2026-10-24T14:05:00+01:00": ["14:05 +01:00 yesterday", "14:05 +0100 CET yesterday", "14:05+01 on Oct 24"],
+    "2026-10-24T14:05:00+02:00": [
+        "14:05 yesterday",
+        "2:05pm, 24 Oct",
+        "14:05 2026-10-24",
+        "yesterday 14:05",
+        "Yesterday at 14:05",
+        "yesterday, 2:05pm",
+    ],
     "2026-10-25T00:05:00+02:00": ["0:05", "12:05am"],
     "2026-10-25T12:05:00+01:00": ["12:05pm"],
     "2026-10-25T02:30:00+02:00": ["02:30 CEST", "02:30+02:00"],
@@ -35,12 +44,24 @@ UNDERSTOOD = {
 REFUSED = {
     "could be a revision": ["812", "1792941600", "-5", "0"],
     "whole day": ["yesterday", "today", "2026-10-01"],
-    "in the future": ["16:31", "2027-01-01 00:00", "tomorrow 14:05", "in 10m", "+10m", "now+1h", "@1792942201"],
+    "in the future": [
+        "16:31",
+        "Oct 26 14:05",
+        "2027-01-01 00:00",
+        "tomorrow 14:05",
+        "in 10m",
+        "+10m",
+        "now+1h",
+        "@1792942201",
+    ],
     "write 'yesterday 23:00'": ["23:00"],
     "order of day and month": ["01/02/2026 14:05", "1.2.26", "01-02-2026"],
     "write 2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00": ["02:30", "02:30 Europe/Berlin"],
     "did not occur": ["2026-03-29 02:30", "2026-03-08 02:00 America/New_York"],
     "unclear time zone": ["14:05 CST", "14:05 CEST", "14:05 Europe/Nowhere", "14:05 +25:00", "14:05 ago"],
+    "wrong weekday": ["Sat Oct 25 14:05:00 UTC 2026", "Mon 2026-10-25 14:05:00 UTC"],
+    "two time zones": ["14:05 +0100 UTC", "14:05 +0400 +05"],
+    "stray number": ["14:05 2025", "2026-10-24 14:05 0100", "yesterday 14:05 2025", "Oct 24 2026 14:05 2025"],
     "minutes or months": ["10M"],
     "unknown unit": ["10y", "2 months ago", "10ms"],
     "two clocks": ["14:05pm", "0:30am"],
@@ -136,3 +157,76 @@ def test_mixed_up_texts_give_a_past_instant_or_a_refusal():
         except times.BadTime:
             continue
         assert instant.timestamp() <= NOW.timestamp(), text
+
+
+PASTED = {
+    "date": "%a %b %e %H:%M:%S %Z %Y",
+    "date in the USA": "%a %b %e %I:%M:%S %p %Z %Y",
+    "date in Britain": "%a %e %b %H:%M:%S %Z %Y",
+    "date of glibc 2.29": "%a %d %b %Y %I:%M:%S %p %Z",
+    "date -R": "%a, %d %b %Y %H:%M:%S %z",
+    "ctime": "%a %b %e %H:%M:%S %Y",
+    "git": "%a %b %e %H:%M:%S %Y %z",
+    "systemd": "%a %Y-%m-%d %H:%M:%S %Z",
+    "journal": "%b %d %H:%M:%S",
+    "journal, precise": "%b %d %H:%M:%S.%f",
+    "Go's log": "%Y/%m/%d %H:%M:%S",
+    "Go's time": "%Y-%m-%d %H:%M:%S.%f %z %Z m=+12.000000001",
+    "Kubernetes": "E%m%d %H:%M:%S.%f",
+    "access log": "[%d/%b/%Y:%H:%M:%S %z]",
+    "Python's log": "%Y-%m-%d %H:%M:%S,000",
+    "Redis": "%d %b %Y %H:%M:%S.000",
+    "JSON": '"%Y-%m-%dT%H:%M:%S.000%z"',
+    "JavaScript": "%a %b %d %Y %H:%M:%S GMT%z (Central European Time)",
+    "Kibana": "%b %e, %Y @ %H:%M:%S.000",
+    "ISO, basic": "%Y%m%dT%H%M%S%z",
+    "words": "%A, %B %e, %Y at %I:%M:%S %p",
+    "day last": "%H:%M:%S %z %Y-%m-%d",
+}
+
+
+@pytest.mark.parametrize("program", PASTED)
+def test_a_pasted_time_is_the_instant_that_was_printed(program):
+    now = datetime(2027, 3, 20, 12, tzinfo=UTC)  # half a year covers two years and both offsets
+    for zone in (BERLIN, UTC, ZoneInfo("Asia/Kathmandu"), ZoneInfo("America/St_Johns")):
+        for hours in range(0, 180 * 24, 101):
+            instant = (now - timedelta(hours=hours, seconds=hours)).astimezone(zone)
+            text = instant.strftime(PASTED[program])
+            assert instant.timestamp() == times.parse(text, now, zone).timestamp(), text
+            assert not times.is_relative(text)
+
+
+@pytest.mark.parametrize("word", ["tomorrow", "pm", "PM", "AGO", "Sat", "MON", "Oct", "(yesterday)", "night", "last"])
+@pytest.mark.parametrize("start", ["2:05 +01:00", "2:05 UTC", "today 2:05 +0100 CET"])
+def test_no_word_behind_a_zone_is_dropped(start, word):
+    with pytest.raises(times.BadTime):
+        times.parse(f"{start} {word}", NOW, BERLIN)
+
+
+@pytest.mark.parametrize("name", ["Europe/Berln", "Berlin", "CEST", "+01:00", "Europe", ":/absent"])
+def test_an_unknown_zone_of_the_machine_refuses_the_times_that_need_it(monkeypatch, name):
+    monkeypatch.setenv("TZ", name)
+    with pytest.raises(times.BadTime, match="correct TZ"):
+        times.parse("yesterday 14:05", NOW)
+    assert times.parse("15:20Z", NOW) == times.parse("10m", NOW)
+
+
+@pytest.mark.parametrize("name", ["", "UTC", "UTC0", "Europe/Berlin", ":Europe/Berlin", "<+04>-4", "EST5EDT"])
+def test_each_spelling_of_a_known_zone_of_the_machine_is_accepted(monkeypatch, name):
+    monkeypatch.setenv("TZ", name)
+    times.parse("yesterday 14:05", NOW)
+
+
+@pytest.mark.parametrize(
+    ("text", "last"),
+    [
+        *[(text, "15:20:00.999") for text in ("16:20", "16:20:00", "2026-10-25 15:20Z", "10m", "@1792941600")],
+        *[(text, "15:20:00.250") for text in ("16:20:00.25", "15:20:00,2509Z", "@1792941600.25")],
+        ("16:20:00.000", "15:20:00.000"),
+        ("0.5h", "15:00:00.999"),
+        ("now", "15:30:00.999"),
+    ],
+)
+def test_a_time_includes_its_whole_second_unless_it_has_a_fraction(text, last):
+    expected = round(datetime.fromisoformat(f"2026-10-25T{last}Z").timestamp() * 1000)
+    assert expected == times.last_ms(text, NOW + timedelta(milliseconds=400), BERLIN)

@@ -16,7 +16,8 @@ from quorate.wire.errors import Code
 
 OR_TIME: Final = "Or a time, such as `10m` or `2026-03-01T14:05:00Z`."
 _NUMBER: Final = re.compile(r"\s*[+-]?[\d_.]*\s*")
-_LOST_PLUS: Final = re.compile(r"(:\d\d(?:\.\d+)?) (\d\d(?::?\d\d)?)$")  # a query turns `+01:00` into ` 01:00`
+# A query turns `+01:00` into ` 01:00`. No offset exceeds 14 hours, so a year stays a year.
+_LOST_PLUS: Final = re.compile(r"(:\d\d(?:\.\d+)?) ((?:0\d|1[0-4])(?::?\d\d)?)$")
 
 
 def _validator(least: int) -> Callable[[Any], int | str]:
