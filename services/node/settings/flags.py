@@ -49,6 +49,7 @@ WANTED: Final = {  # kind of a flag, or the flag itself -> what its value has to
     "int": "a whole number",
     config.MILLISECONDS: "a number of milliseconds, or a duration such as 100ms",
     config.DURATION: "a duration such as 40s",
+    "backup-retention": "a duration such as 12h or 30d",
     "auth-token-ttl": "a number of seconds",
     "max-request-bytes": "a number of bytes",
     "quota-backend-bytes": "a number of bytes",

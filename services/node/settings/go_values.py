@@ -16,8 +16,9 @@ FALSE: Final = frozenset(("0", "f", "false", "n", "no", "off"))
 _OCTAL: Final = re.compile(r"[+-]?0[0-7_]+")
 _WHOLE_FLOAT: Final = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,2})?")
 
-_DURATION_PART: Final = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
+_DURATION_PART: Final = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h|d|w)")
 _UNIT_NS: Final = {"ns": 1, "us": 1e3, "µs": 1e3, "μs": 1e3, "ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}
+_UNIT_NS.update(d=24 * 3600e9, w=7 * 24 * 3600e9)  # Go has neither
 
 
 def read_bool(text: str) -> bool:
@@ -61,7 +62,7 @@ def read_ms(text: str) -> int:
 
 
 def duration_ns(text: str) -> int:
-    """Nanoseconds of a Go duration such as 1h2m3.5s; ValueError on anything else."""
+    """Nanoseconds of a Go duration such as 1h2m3.5s, or of days and weeks such as 30d; ValueError on anything else."""
     sign = -1 if text.startswith("-") else 1
     unsigned = text.removeprefix("-") if sign < 0 else text.removeprefix("+")
     if unsigned == "0":

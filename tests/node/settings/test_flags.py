@@ -246,7 +246,13 @@ def test_go_durations_become_milliseconds(text: str, milliseconds: int) -> None:
     assert milliseconds == duration_ms(text)
 
 
-@pytest.mark.parametrize("text", ["", "5", "s", "1s2", "1 s", "1d", "--1s"])
+@pytest.mark.parametrize(("text", "hours"), [("30d", 720), ("1.5d", 36), ("2w", 336), ("1w1d12h", 204)])
+def test_a_duration_may_have_days_and_weeks(text: str, hours: int) -> None:
+    assert text == parse_arguments([f"--backup-retention={text}"]).values["backup-retention"]
+    assert hours * 3_600_000 == duration_ms(text)
+
+
+@pytest.mark.parametrize("text", ["", "5", "s", "1s2", "1 s", "1y", "--1s"])
 def test_an_invalid_go_duration_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="parse error"):
         duration_ms(text)
