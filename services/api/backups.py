@@ -39,7 +39,7 @@ def metrics(run_path: Path, now: float) -> str:
         ("revision", "The newest revision that can be restored.", state.revision),
         ("shipping", "1 if this member writes the backup.", int(state.is_shipping)),
         ("verified_timestamp_seconds", "Unix time of the last verification.", int(state.verified_at)),
-        ("verification_failed", "1 if the last verification found a fault.", int(bool(state.verification_problem))),
+        ("verification_failed", "Whether the last verification found a fault.", int(bool(state.verification_problem))),
     )
     return "".join(
         f"# HELP quorate_backup_{name} {text}\n# TYPE quorate_backup_{name} gauge\nquorate_backup_{name} {value}\n"
