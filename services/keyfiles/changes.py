@@ -2,6 +2,9 @@
 
 Each transaction requires its keys to be as they were at the comparison. So an import overwrites no concurrent change
 unseen, and an interrupted one is completed by running it again. Deletions come last.
+
+A file that names its revision is also compared with the time since then. A *newer* key was written or deleted after
+the file was made, so the file would revert somebody's change.
 """
 
 from __future__ import annotations
@@ -9,17 +12,20 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Literal, NamedTuple, Protocol
 
 from quorate.keyfiles.documents import BadFile
 from quorate.keyfiles.reading import Entry, KeyFile, shown
 from quorate.proto.kv_pb2 import KeyValue
 from quorate.proto.rpc_pb2 import Compare, RangeRequest, RequestOp, TxnRequest, TxnResponse
-from quorate.wire.errors import Code
+from quorate.wire.errors import COMPACTED, Code
 
 TXN_BYTES: Final = 512 * 1024  # a member accepts 1.5 MiB by default
 OPERATION_BYTES: Final = 32  # around a key and its value
 NO_REVISION: Final = -1  # a transaction that requires it is checked by the server and changes nothing
+NAMED_MAX: Final = 5  # keys in a sentence
+
+Newer = Literal["keep", "overwrite"]
 
 
 class TooLarge(Exception):
@@ -30,6 +36,10 @@ def raise_if_too_large(code: int, text: str) -> None:
     """Raise TooLarge if this error of a call refuses its size."""
     if code in (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED) and "large" in text:
         raise TooLarge(text) from None
+
+
+class Outdated(Exception):
+    """The file would overwrite or delete newer keys, and the caller has not decided about them."""
 
 
 class Overtaken(Exception):
@@ -88,6 +98,8 @@ class Plan:
     leased: int = 0  # keys that are left out because of a lease, in the file or in the store
     replaced_bytes: int = 0  # of the stored values that are overwritten or deleted
     replaces_leased: bool = False
+    newer: set[bytes] = field(default_factory=set)  # keys that differ and were written or deleted after the file
+    warnings: list[str] = field(default_factory=list)
     written: list[int] = field(default_factory=list)  # the revision of each transaction so far
     done: int = 0  # changes in them
 
@@ -132,6 +144,61 @@ async def compare(keys: Keys, file: KeyFile, prune: bytes | None, leased: bool) 
     plan.changes.sort(key=lambda change: change.key)  # two stable sorts need no tuple for each key
     plan.changes.sort(key=lambda change: change.entry is None)
     return plan
+
+
+async def changed_since(keys: Keys, plan: Plan, revision: int) -> tuple[list[Change], list[Change]]:
+    """The changes whose keys were written or deleted after a revision, and those for which a compaction hides it."""
+    found = [change for change in plan.changes if change.mod_revision > revision]
+    added = [change for change in plan.changes if not change.mod_revision and revision < plan.revision]
+    with keys.progress("Checking the history", len(added)) as advance:
+        for batch in batches(added, keys.writes_max):
+            try:
+                pairs, _ = await _stored(keys, batch, revision, keys_only=True)
+            except Exception as error:  # each kind of `Keys` has errors of its own, but all have etcd's text
+                if COMPACTED.text not in str(error):
+                    raise
+                return found, added
+            existed = {pair.key for pair in pairs}
+            found += [change for change in batch if change.key in existed]
+            advance(len(batch))
+    return found, []
+
+
+async def review(keys: Keys, file: KeyFile, plan: Plan, newer: Newer | None) -> None:
+    """Find the newer keys, drop their changes if they are to be kept, and warn of all that the file may not mean."""
+    plan.warnings += file.warnings
+    found, hidden = await changed_since(keys, plan, file.revision) if file.revision else ([], [])
+    plan.newer = {change.key for change in found}
+    if newer == "keep":
+        plan.changes = [change for change in plan.changes if change.key not in plan.newer]
+    sentences = {
+        "Keys that were changed after the file was made, and are kept": found * (newer == "keep"),
+        "Keys that were written after the file was made, and are reverted": _lost(plan) * (newer == "overwrite"),
+        "Keys that were deleted after the file was made, and come back": [
+            change for change in found if not change.mod_revision and newer != "keep"
+        ],
+        "Keys that are added, and may have been deleted after the file was made (the history is compacted)": hidden,
+        "Keys that are deleted, though only an export shows that it is whole": [
+            change for change in plan.changes if change.entry is None and file.prefix is None
+        ],
+    }
+    plan.warnings += [f"{sentence}: {_listed(named)}." for sentence, named in sentences.items() if named]
+
+
+def check_newer(plan: Plan, flag: str) -> None:
+    """Outdated if the plan loses a value that is newer than the file. `flag` is the caller's spelling of an option."""
+    if lost := _lost(plan):
+        cure = f"add `{flag % 'newer'}=keep` to import only the other keys, or `{flag % 'newer'}=overwrite`"
+        raise Outdated(f"these keys were written after the file was made: {_listed(lost)}; {cure}")
+
+
+def _lost(plan: Plan) -> list[Change]:
+    return [change for change in plan.changes if change.mod_revision and change.key in plan.newer]
+
+
+def _listed(changes: Sequence[Change]) -> str:
+    more = f" and {len(changes) - NAMED_MAX} more" if len(changes) > NAMED_MAX else ""
+    return ", ".join(shown(change.key) for change in changes[:NAMED_MAX]) + more
 
 
 def batches(changes: Iterable[Change], ops_max: int) -> Iterator[list[Change]]:

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import yaml
 
-DEPTH_MAX: Final = 20  # a file of keys has three levels
+DEPTH_MAX: Final = 20  # of nested maps; an export has three levels
 NODES_MAX: Final = 200  # of YAML in one part; an entry has at most 13
 ODD_CHARACTERS_MAX: Final = 64 * 1024  # of a list or map in JSON that is no entry; it is read only to name its fault
 TOO_LARGE: Final = "this list or map is no entry with `key` and `value`; put a value in quotes"
@@ -48,12 +48,14 @@ class Part(NamedTuple):
     """A field of the top-level map, or an item of a list that is the whole document or such a field.
 
     A list is announced by a part with an empty list as its value. `name` is None if the document is a list.
+    A field that holds a map has one part for each value in it, at any depth; `inner` has the names that lead there.
     """
 
     line: int
     name: Any
     value: Any
     is_item: bool = False
+    inner: tuple[Any, ...] = ()
 
 
 def parts(text: str, suffix: str) -> Iterator[Part]:
@@ -98,8 +100,16 @@ def _unique(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
     return found
 
 
+def _nested(line: int, path: tuple[Any, ...], inner: Iterator[Part]) -> Iterator[Part]:
+    """The parts of a nested map, or the empty map as a value."""
+    if len(path) > DEPTH_MAX:
+        raise BadFile(line, "lists or maps are nested too deeply")
+    yield next(inner, Part(line, path[0], {}, inner=path[1:]))
+    yield from inner
+
+
 class _Json:
-    """Walks the two outer levels itself, and leaves each value to the standard library."""
+    """Walks the outer list and nested maps itself, and leaves each value to the standard library."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -113,14 +123,24 @@ class _Json:
             yield from self._list(None)
         else:
             self._expect("{", "JSON has to begin with { or [")
-            for line in self._members("}"):
-                if self._peek() != '"':
-                    raise self._fault(self._position, "a name in double quotes has to come here")
-                name = self._value()
-                self._expect(":", "a colon has to follow the name")
-                yield from self._list(name) if self._peek() == "[" else [Part(line, name, self._value())]
+            yield from self._fields(())
         if self._peek():
             raise BadFile(self._here(), "more text follows the end of the JSON; import each document by itself")
+
+    def _fields(self, outer: tuple[str, ...]) -> Iterator[Part]:
+        """The parts of a map whose brace has been read."""
+        for line in self._members("}"):
+            if self._peek() != '"':
+                raise self._fault(self._position, "a name in double quotes has to come here")
+            path = (*outer, self._value())
+            self._expect(":", "a colon has to follow the name")
+            if self._peek() == "[" and not outer:
+                yield from self._list(path[0])
+            elif self._peek() == "{":
+                self._position += 1
+                yield from _nested(line, path, self._fields(path))
+            else:
+                yield Part(line, path[0], self._value(), inner=path[1:])
 
     def _list(self, name: str | None) -> Iterator[Part]:
         yield Part(self._here(), name, [])
@@ -229,16 +249,27 @@ class _Yaml:
             if isinstance(event, yaml.SequenceStartEvent):
                 yield from self._list(None, event)
             elif isinstance(event, yaml.MappingStartEvent):
-                for first in self._members():
-                    name, start = self._value(first), next(self._events)
-                    is_list = isinstance(start, yaml.SequenceStartEvent)
-                    yield from self._list(name, start) if is_list else [Part(_line(first), name, self._value(start))]
+                yield from self._fields(())
             else:
                 raise self._fault(
                     [event.start_mark], "this is one text; write each key as `key: value`, with the space"
                 )
         if not has_content:
             raise BadFile(1, "the file has no content")
+
+    def _fields(self, outer: tuple[Any, ...]) -> Iterator[Part]:
+        for first in self._members():
+            path, start = (*outer, self._value(first)), next(self._events)
+            if path[-1] == "<<" and not isinstance(start, yaml.ScalarEvent):
+                raise BadFile(_line(first), "maps cannot be merged with <<: write out their keys")
+            if isinstance(start, yaml.SequenceStartEvent) and not outer:
+                yield from self._list(path[0], start)
+            elif isinstance(start, yaml.MappingStartEvent):
+                if start.start_mark and self._text.startswith("{{", start.start_mark.index):
+                    raise BadFile(_line(start), "this looks like a template: fill it in, or put the value in quotes")
+                yield from _nested(_line(first), path, self._fields(path))
+            else:
+                yield Part(_line(first), path[0], self._value(start), inner=path[1:])
 
     def _list(self, name: Any, start: Any) -> Iterator[Part]:
         yield Part(_line(start), name, [])

@@ -22,17 +22,23 @@ def answer(plan: Plan) -> dict[str, Any]:
     found |= {
         "unchanged": plan.unchanged,
         "left_out": plan.leased,
+        "newer": len(plan.newer),
         "revision": max(plan.written, default=plan.revision),
     }
+    if plan.warnings:
+        found["warnings"] = plan.warnings
     if plan.written:
         found["revision_before"] = plan.revision_before
         found["undo"] = f"{PROGRAM} undo {plan.written[0]}" if is_one_revision(plan) else undo_command(plan)
     return found
 
 
-def differences(plan: Plan) -> list[dict[str, str]]:
+def differences(plan: Plan) -> list[dict[str, Any]]:
     """The list of a dry run."""
-    return [{"change": change.kind, **field_of("key", change.key)} for change in plan.changes]
+    return [
+        {"change": change.kind, **field_of("key", change.key), **({"newer": True} if change.key in plan.newer else {})}
+        for change in plan.changes
+    ]
 
 
 def is_one_revision(plan: Plan) -> bool:
@@ -56,7 +62,7 @@ def undo_command(plan: Plan) -> str:
     if len(plan.changes) <= UNDO_KEYS_MAX and size <= UNDO_BYTES_MAX and not plan.replaces_leased:
         return f"{PROGRAM} undo --to {revision} --prefix -- {prefix}"
     leased = " --leased" * plan.replaces_leased
-    return f"{PROGRAM} export --rev {revision} -- {prefix} | {PROGRAM} import --prune{leased} -"
+    return f"{PROGRAM} export --rev {revision} -- {prefix} | {PROGRAM} import --prune --newer=overwrite{leased} -"
 
 
 def _shell_word(prefix: bytes) -> str:

@@ -28,7 +28,12 @@ def test_a_folder_is_exported_imported_and_taken_back(visitor, base, tmp_path):
     dialog.get_by_label("File", exact=True).set_input_files(file)
     dialog.get_by_role("checkbox").check()
     expect(dialog).to_contain_text("0 added, 1 changed, 1 deleted, 1 unchanged")
-    expect(dialog).to_contain_text("changed moved/<b>a")
+    expect(dialog).to_contain_text("changed moved/<b>a newer than the file")
+    expect(dialog.get_by_role("button", name="Change 2 keys")).to_have_count(0)
+    dialog.get_by_role("combobox").select_option("keep")
+    expect(dialog).to_contain_text("and are kept: moved/<b>a, moved/c")
+    dialog.get_by_role("combobox").select_option("overwrite")
+    expect(dialog).to_contain_text("and are reverted: moved/<b>a, moved/c")
     assert [] == Axe().run(page, options=RULES).response["violations"]
     page.screenshot(path=tmp_path / "import.png")
     put(base, b"moved/unseen", "4")

@@ -30,14 +30,19 @@ export function ExportKeys({ name, close }) {
 export function ImportKeys({ name, close, changed }) {
   const [content, setContent] = useState();
   const [prune, setPrune] = useState(false);
+  const [newer, setNewer] = useState(""); // "keep" or "overwrite": keys that were changed after the file was made
   const [done, setDone] = useState();
   const [undoes, setUndoes] = useState(false);
   const [shown, setShown] = useState(SHOWN_MAX);
-  const path = (more) => `/import?prune=${prune}&${more}${name && `&prefix=${name}`}`;
-  const preview = useLoaded(async (signal) => content && { ...(await api("POST", path("dry_run=true"), content, { signal })), content, prune }, [content, prune]);
-  const data = !preview.problem && preview.data?.content === content && preview.data?.prune === prune ? preview.data : undefined;
-  const choose = async ({ target }) => setContent(target.files[0] && new Uint8Array(await target.files[0].slice(0, SENT_BYTES_MAX).arrayBuffer()));
+  const path = (more) => `/import?prune=${prune}&${newer && `newer=${newer}&`}${more}${name && `&prefix=${name}`}`;
+  const preview = useLoaded(async (signal) => content && { ...(await api("POST", path("dry_run=true"), content, { signal })), content, prune, choice: newer }, [content, prune, newer]);
+  const data = !preview.problem && preview.data?.content === content && preview.data?.prune === prune && preview.data?.choice === newer ? preview.data : undefined;
+  const choose = async ({ target }) => {
+    setNewer("");
+    setContent(target.files[0] && new Uint8Array(await target.files[0].slice(0, SENT_BYTES_MAX).arrayBuffer()));
+  };
   const count = data?.differences.length ?? 0;
+  const undecided = !newer && data?.differences.some((each) => each.newer && each.change !== "added");
   if (undoes) {
     const wanted = done.revision === done.revision_before + 1 ? { revision: done.revision } : { ...field("prefix", done.prefix), to: done.revision_before };
     return html`<${Restore} wanted=${wanted} title=${t("importUndo")} close=${close} changed=${changed} />`;
@@ -46,7 +51,7 @@ export function ImportKeys({ name, close, changed }) {
     return html`<${Confirm} title=${t("importTitle")} close=${close} idle><p role="status">${t("importDone", { counts: t("importCounts", done) })}</p>
       ${done.undo && html`<p><button type="button" onClick=${() => setUndoes(true)}>${t("importUndo")}</button></p>`}<//>`;
   }
-  return html`<${Confirm} title=${t("importTitle")} action=${t("importN", { n: count })} close=${close} idle=${preview.loading || !count}
+  return html`<${Confirm} title=${t("importTitle")} action=${t("importN", { n: count })} close=${close} idle=${preview.loading || !count || undecided}
     danger=${data?.deleted > 0} typed=${data?.deleted > TYPED_ABOVE ? String(data.deleted) : ""} act=${async () => {
       try {
         setDone({ ...(await api("POST", path(`previewed=${data.revision}`), content)), prefix: common(data.differences.map((each) => named(each))) });
@@ -61,16 +66,21 @@ export function ImportKeys({ name, close, changed }) {
     <label class="field">${t("importFile")}<input type="file" data-first onChange=${choose} /></label>
     <p class="faint">${t("importHint")}</p>
     <label class="check"><input type="checkbox" checked=${prune} onChange=${(event) => setPrune(event.target.checked)} />${t(name ? "pruneFolder" : "pruneExport")}</label>
+    ${(newer || data?.newer > 0) && html`<label class="field">${t("importNewer")}<select value=${newer} onChange=${(event) => setNewer(event.target.value)}>
+      <option value="">${t("importChoose")}</option><option value="keep">${t("importKeep")}</option><option value="overwrite">${t("importOverwrite")}</option></select></label>`}
+    ${data?.warnings?.map((warning) => html`<p class="notice warning">${warning}</p>`)}
     ${content && preview.loading ? html`<p class="faint">${t("working")}</p>` : preview.problem && html`<${Notice} problem=${preview.problem} />`}
-    ${data && html`<p role="status">${count ? t("importCounts", data) : t("importNothing")} ${data.left_out > 0 && t("importLeftOut", { n: data.left_out })}</p>`}
-    ${count > 0 && html`<ul class="names">${deletionsFirst(data.differences).slice(0, shown).map((each) => html`<li>
-      <span class=${`mark ${each.change}`}>${t(`import.${each.change}`)}</span> <${Name} of=${named(each)} /></li>`)}</ul>
+    ${data && html`<p role="status">${count || data.newer ? t("importCounts", data) : t("importNothing")} ${data.left_out > 0 && t("importLeftOut", { n: data.left_out })}</p>`}
+    ${count > 0 && html`<ul class="names">${gravestFirst(data.differences).slice(0, shown).map((each) => html`<li>
+      <span class=${`mark ${each.change}`}>${t(`import.${each.change}`)}</span> <${Name} of=${named(each)} />
+      ${each.newer && html` <span class="mark deleted">${t("importIsNewer")}</span>`}</li>`)}</ul>
       ${count > shown && html`<button type="button" class="quiet" onClick=${() => setShown(shown * 5)}>${t("andMore", { n: count - shown })}</button>`}
       <${Curl} line=${`${curl("POST", path(`previewed=${data.revision}`))} --data-binary @FILE`} />`}
   <//>`;
 }
 
-const deletionsFirst = (all) => ["deleted", "changed", "added"].flatMap((change) => all.filter((each) => each.change === change));
+const gravestFirst = (all) => [true, undefined].flatMap((newer) =>
+  ["deleted", "changed", "added"].flatMap((change) => all.filter((each) => each.newer === newer && each.change === change)));
 
 // The longest prefix of all names that does not end inside the code of a byte.
 function common(names) {

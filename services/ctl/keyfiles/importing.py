@@ -6,6 +6,7 @@ import os
 import sys
 from dataclasses import replace
 from pathlib import Path
+from typing import get_args
 
 import click
 
@@ -22,7 +23,7 @@ from quorate.ctl.output.visible import cell, sentence
 from quorate.ctl.rest_calls import check_format
 from quorate.ctl.settings import LISTING_S, Settings
 from quorate.keyfiles import changes, outcome, reading
-from quorate.keyfiles.changes import Keys, Overtaken, Plan
+from quorate.keyfiles.changes import Keys, Newer, Outdated, Overtaken, Plan
 from quorate.keyfiles.documents import BadFile
 from quorate.keyfiles.reading import CannotPrune, KeyFile
 from quorate.node import text_files
@@ -32,6 +33,7 @@ from quorate.node import text_files
     "<file>",
     Switch("--prune", help="delete the keys below the prefix that the file lacks"),
     click.Option(["--prefix"], help="all keys of the file have to be below it [the prefix of an export]; '' is all"),
+    click.Option(["--newer"], help="keep or overwrite the keys that were written after the file was made [refuse]"),
     Switch("--dry-run", help="change nothing, list what would change"),
     Switch("--leased", help="also write and delete keys that are on a lease, here or in the file"),
     number("--max-txn-ops", default=TXN_OPS, help="most keys in a transaction, as the members allow"),
@@ -41,14 +43,15 @@ def import_(
     words: tuple[str, ...],
     prune: bool,
     prefix: str | None,
+    newer: Newer | None,
     dry_run: bool,
     leased: bool,
     max_txn_ops: int,
 ) -> None:
     """Write the keys of a JSON or YAML file, as far as they differ; `-` is standard input.
 
-    The file is an export, a map of keys to values, or the output of `etcdctl get -w json` or `consul kv export`.
-    A bad file changes nothing.
+    The file is an export, a map or list of keys and values, an answer of /v1/keys, or the output of
+    `etcdctl get -w json` or `consul kv export`. A bad or outdated file changes nothing.
 
     \b
     quoratectl import app.yaml --prune --dry-run
@@ -58,6 +61,8 @@ def import_(
         raise bad_arguments("import command needs one file; - stands for standard input")
     if max_txn_ops < 1:
         raise bad_arguments("`--max-txn-ops` has to be at least 1")
+    if newer not in (None, *get_args(Newer)):
+        raise bad_arguments("`--newer` has to be keep or overwrite")
     check_format(settings)
     settings = replace(settings, command_timeout=settings.command_timeout or LISTING_S)
     has_user = bool(settings.user or settings.auth_jwt_token or settings.cert)
@@ -65,6 +70,16 @@ def import_(
     async def work(connection: Connection) -> Plan:
         keys = ConnectedKeys(connection, max_txn_ops)
         plan = await changes.compare(keys, file, pruned, leased)
+        await changes.review(keys, file, plan, newer)
+        if newer is None:
+            try:
+                changes.check_newer(plan, "--%s")
+            except Outdated as reason:
+                if not dry_run:
+                    raise Failure(sentence(f"{reason} (nothing was changed)")) from None
+                plan.warnings.append(f"The import will be refused, because {reason}.")
+        for warning in plan.warnings:
+            print(f"Warning: {sentence(warning)}", file=sys.stderr)
         if not dry_run:
             await _write(keys, plan, has_user)
         return plan
@@ -78,8 +93,6 @@ def import_(
     except BadFile as fault:
         name = "standard input" if words[0] == "-" else words[0]
         raise Failure(sentence(f"{name}, {fault} (nothing was changed)"), INVALID_INPUT) from None
-    if file.flagged:
-        print(f"Warning: keys whose flags of Consul are dropped: {file.flagged}.", file=sys.stderr)
     _report(settings, plan, dry_run)
 
 
@@ -119,9 +132,14 @@ def _report(settings: Settings, plan: Plan, dry_run: bool) -> None:
         print(f"Dry run: {summary}", file=sys.stderr)
         if settings.write_out == "json":
             answer["differences"] = outcome.differences(plan)
-        show(settings, answer, ["change", "key"], [[SIGNS[change.kind], cell(change.key)] for change in plan.changes])
+        rows = [[SIGNS[change.kind], cell(change.key)] for change in plan.changes]
+        if plan.newer:
+            for row, change in zip(rows, plan.changes, strict=True):
+                row.append("changed after the file was made" * (change.key in plan.newer))
+        show(settings, answer, ["change", "key", *["note"] * bool(plan.newer)], rows)
     elif settings.write_out != "simple":
-        show(settings, answer, list(answer), [[str(value) for value in answer.values()]])
+        names = [name for name in answer if name != "warnings"]
+        show(settings, answer, names, [[str(answer[name]) for name in names]])
     else:
         scope = "" if outcome.is_one_revision(plan) else " this and all later changes below the prefix"
         line(f"{summary}\nTo undo{scope}: {answer['undo']}" if plan.written else summary)

@@ -70,9 +70,11 @@ def test_an_import_brings_back_exactly_what_was_exported(ctl, client, name):
     for key in ("app/text", "app/extra", "apple"):
         client.put(key, "later")
     before = stored(client)
-    assert '~  app/text\n+  "app/\\xff\\x00"\n-  app/extra\n' == ctl("import", name, "--prune", "--dry-run")
+    rows = [row.split(maxsplit=2) for row in ctl("import", name, "--prune", "--dry-run").splitlines()]
+    assert [["~", "app/text"], ["+", '"app/\\xff\\x00"'], ["-", "app/extra"]] == [row[:2] for row in rows]
+    assert {"changed after the file was made"} == {row[2] for row in rows}
     assert before == stored(client)
-    printed = ctl("import", name, "--prune")
+    printed = ctl("import", name, "--prune", "--newer=overwrite")
     assert printed.startswith("1 added, 1 changed, 1 deleted, 2 unchanged.\nTo undo: quoratectl undo ")
     assert pairs | {b"apple": b"later"} == stored(client)
     assert "0 added, 0 changed, 0 deleted, 4 unchanged.\n" == ctl("import", name)
@@ -108,6 +110,58 @@ def test_the_output_of_get_is_imported_but_not_trusted_to_be_complete(ctl, clien
     assert {b"get/a": b"\xff", b"get/b": b"\xff"} == stored(client)
 
 
+SOURCES = {
+    "export as JSON": ("export", "app/"),
+    "export as YAML": ("export", "app/", "-w", "yaml"),
+    "get": ("get", "--prefix", "app/", "-w", "json"),
+}
+
+
+@pytest.mark.parametrize("later", ["written", "created", "deleted"])
+@pytest.mark.parametrize("source", SOURCES)
+def test_a_change_after_the_file_is_not_reverted_silently(ctl, client, source, later):
+    client.put("app/mine", "one")
+    if later != "created":
+        client.put("app/theirs", "old")
+    edited = ctl(*SOURCES[source]).replace('"one"', '"two"').replace("b25l", "dHdv")
+    filed = stored(client) | {b"app/mine": b"two"}
+    client.delete("app/theirs") if later == "deleted" else client.put("app/theirs", "new")
+    before, words = stored(client), ("import", "-", "--prune", "--prefix", "app/", "-w", "json")
+    preview = json.loads(ctl(*words, "--dry-run", stdin=edited))
+    assert ["app/theirs"] == [each["key"] for each in preview["differences"] if each.get("newer")]
+    assert "app/theirs" in preview["warnings"][0]
+    if later != "deleted":
+        assert "made: app/theirs; add `--newer=keep`" in ctl(*words, stdin=edited, status=1)
+    assert before == stored(client)
+    assert "kept: app/theirs." in ctl(*words, "--newer=keep", stdin=edited)
+    assert before | {b"app/mine": b"two"} == stored(client)
+    assert "app/theirs" in ctl(*words, "--newer=overwrite", stdin=edited)
+    assert filed == stored(client)
+
+
+def test_a_deletion_behind_a_compaction_is_not_reverted_silently(tmp_path, capfd):
+    file = str(tmp_path / "keys.json")
+    with quorate_cluster(1) as cluster, Client(cluster.endpoints[0]) as client:  # the other tests need their history
+        words = ["--endpoints", cluster.endpoints[0]]
+        client.put("a", "1")
+        assert 0 == quoratectl.run([*words, "export", "a", "-o", file])
+        assert 0 == quoratectl.run([*words, "compaction", str(client.delete("a").header.revision)])
+        assert 0 == quoratectl.run([*words, "import", file])
+    assert "(the history is compacted): a." in capfd.readouterr().err
+
+
+def test_the_export_of_a_cluster_with_higher_revisions_is_imported(ctl, client):
+    client.put("a", "here")
+    ctl("import", "-", stdin="keys: [{key: a, value: 1}, {key: b, value: 2}]\nrevision: 99999999\n")
+    assert {b"a": b"1", b"b": b"2"} == stored(client)
+
+
+def test_a_map_that_is_cut_off_names_the_keys_that_it_prunes(ctl, client):
+    ctl("import", "-", stdin="app/a: 1\napp/b: 2\n")
+    printed = ctl("import", "-", "--prune", "--prefix", "app/", "-w", "json", stdin="app/a: 1\n")
+    assert "is whole: app/b." in printed
+
+
 def test_keys_on_leases_are_left_out_unless_they_are_asked_for(ctl, client):
     lease = client.grant(3600).ID
     client.put("lock/old", "1", lease=lease)
@@ -116,7 +170,7 @@ def test_keys_on_leases_are_left_out_unless_they_are_asked_for(ctl, client):
     client.put("lock/new", "2", lease=lease)
     assert "left out without --leased: 2" in ctl("import", "-", "--prune", stdin=text)
     assert {b"lock/new": b"2"} == stored(client)
-    ctl("import", "-", "--prune", "--leased", stdin=text)
+    ctl("import", "-", "--prune", "--leased", "--newer=overwrite", stdin=text)
     assert [(b"lock/old", 0)] == [(pair.key, pair.lease) for pair in client.scan("")]
 
 

@@ -1,8 +1,10 @@
 """Files of keys, without a node: exports are read back exactly, and a fault names its line."""
 
+import base64
 import io
 import json
 import random
+import string
 
 import pytest
 import yaml
@@ -94,6 +96,16 @@ def test_an_export_that_is_cut_off_is_whole_or_refused(writer):
         ("a: &v !!binary /w==\nb: *v\n", {b"a": b"\xff", b"b": b"\xff"}),
         ("keys: 3\nformat: json\nprefix: x\n", {b"keys": b"3", b"format": b"json", b"prefix": b"x"}),
         ("a: 1\na: 1\n", {b"a": b"1"}),
+        ('[{"key": "a", "value": 1}, {"Key": "b", "Value": ""}]', AB),
+        ("- key: a\n  value: 8080\n- key: b\n  value: prod\n", {b"a": b"8080", b"b": b"prod"}),
+        ('[{"key": "a", "value": "MQ=="}, {"key": "b", "value": "no base64"}]', {b"a": b"MQ==", b"b": b"no base64"}),
+        ('[{"key": "YQ==", "mod_revision": 2, "value": "MQ=="}]', {b"a": b"1"}),
+        ('[{"Key": "a", "Flags": 0, "Value": "MQ==", "LockIndex": 0}, {"Key": "b", "Flags": 0, "Value": null}]', AB),
+        ('[{"key": "a", "flags": 0, "value_base64": "8080"}]', {b"a": b"\xf3\x4f\x34"}),
+        ('{"key": "a", "value": "1"}', {b"a": b"1"}),
+        ("key: a\nvalue: 1\nother: 2\n", {b"key": b"a", b"value": b"1", b"other": b"2"}),
+        ("/app/:\n  /a: 1\n  b:\n    c: 2\n", {b"/app/a": b"1", b"/app/b/c": b"2"}),
+        ("header:\n  title: a\nkeys:\n  b: 2\n", {b"header/title": b"a", b"keys/b": b"2"}),
     ],
 )
 def test_each_form_gives_the_keys_as_they_are_written(text, expected):
@@ -108,7 +120,20 @@ def test_each_form_gives_the_keys_as_they_are_written(text, expected):
         ("a=1\nb=2\n", 1, "`key: value`"),
         ("a: 1\nb:\n", 2, "value is missing"),
         ("a: 1\nb: #fff\n", 2, "in quotes"),
-        ("a: 1\nb:\n  c: 2\n", 2, "list or a map"),
+        ("a: 1\nb:\n  c: [2]\n", 3, "b/c is a list or a map"),
+        ('{"a": {\n"b": {}}}', 2, "a/b is a list or a map"),
+        ("a/b: 1\na:\n  b: 2\n", 3, "another value in line 1"),
+        ("a: &x {b: 1}\nc:\n  <<: *x\n", 3, "merged"),
+        ("a: 1\nb: {{ port }}\n", 2, "template"),
+        ('{"a":\n' + '{"a":' * 9999, 2, "too deeply"),
+        ("a:\n  " + "{a: " * 99 + "}" * 99, 2, "too deeply"),
+        ("key: a\nvalue:\n  b: 1\n", 3, "cannot be a map"),
+        ("keys: []\nrevision: soon\n", 2, "whole number"),
+        ('{"error": "denied", "code": 7, "message": "denied"}', 1, "failed request"),
+        ('{"action": "get", "node": {"key": "/a", "value": "1"}}', 1, "v2 API"),
+        ('{"keys": [\n{"key": "a", "mod_revision": 2, "encoding": "text"}]}', 2, "keys_only"),
+        ('[\n{"key": "YQ==", "mod_revision": 2}]', 2, "--keys-only"),
+        ('{"key": "Zm9v", "value": "YmFy"}', 1, "may be base64"),
         ("a: 1\nb: [2]\n", 2, "list has no meaning"),
         ("a: 1\nb: []\n", 2, "list or a map"),
         ("a: 1\n\na: 2\n", 3, "another value in line 1"),
@@ -161,6 +186,7 @@ def test_a_fault_is_named_with_its_line(text, line, reason):
 def test_a_damaged_file_is_read_or_refused_with_a_line():
     dice = random.Random(seeds.fixed(0))
     texts = [exported(JsonWriter, AB), exported(YamlWriter, AB), ETCD, '[{"key": "a", "flags": 0, "value": "MQ=="}]']
+    texts += ["a:\n  b:\n    c: 1\n", '{"key": "a", "value": "1", "encoding": "text", "mod_revision": 2}']
     marks = [
         *"[]{},:\"'\n-?&*!|#~\0\ufeff",
         "[]",
@@ -184,3 +210,48 @@ def test_a_damaged_file_is_read_or_refused_with_a_line():
         except BadFile:
             refusals += 1
     assert 1000 < refusals < 2000
+
+
+@pytest.mark.parametrize("dump", [json.dumps, yaml.safe_dump])
+def test_nested_maps_of_any_size_give_joined_names(dump):
+    dice, expected = random.Random(seeds.fixed(0)), {}
+
+    def tree(path):
+        if len(path) > 4 or (len(path) > 1 and dice.random() < 0.2):
+            expected["/".join(path).encode()] = (value := "v" * dice.randrange(200)).encode()
+            return value
+        return {name: tree([*path, name]) for name in ("a", "b c", "key", "value", "keys")}
+
+    assert values(dump({"app": tree(["app"])})) == expected
+
+
+@pytest.mark.parametrize(
+    "typed", ["8080", "prod", "true", "Main", "INFO", "postgres", "/var/lib", "node1234", "a b c d"]
+)
+def test_plain_text_is_not_decoded_as_base64_silently(typed):
+    with pytest.raises(BadFile, match="looks like plain text"):
+        reading.read(json.dumps([{"key": "a", "flags": 0, "value": typed}]))
+    assert "looks like plain text" in reading.read(ETCD.replace("MQ==", typed)).warnings[0]
+
+
+def test_each_text_in_a_file_of_consul_is_decoded():
+    dice = random.Random(seeds.fixed(0))
+    texts = ["".join(dice.choices(string.printable + "äö", k=dice.randrange(10))).encode() for _ in range(5000)]
+    items = [{"key": str(at), "flags": 0, "value": base64.b64encode(text).decode()} for at, text in enumerate(texts)]
+    assert texts == list(values(json.dumps(items)).values())
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("[]", "has no keys"),
+        ("{}", "has no keys"),
+        ('{"header": {"revision": 3}}', "has no keys"),
+        (ETCD.replace('"count":2', '"count":3'), "only a part"),
+        ('{"keys": [{"key": "a", "value": "1"}], "next": "Yg"}', "only a part"),
+        (exported(YamlWriter, {b"app/db/a": b"1"}, b"app/db/"), "only those below app/db/"),
+    ],
+)
+def test_a_partial_file_prunes_nothing(text, reason):
+    with pytest.raises(reading.CannotPrune, match=reason):
+        reading.read(text).scope(b"", True, "%s")

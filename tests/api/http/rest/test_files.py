@@ -43,8 +43,8 @@ def test_a_download_is_the_file_of_the_command_and_restores_its_keys(member, syn
 
     preview = send(member.alice, file.content, prune=True, dry_run=True).json()
     assert (129, 1, before) == (preview["added"], preview["deleted"], revision(member))
-    assert {"change": "deleted", "key": f"{prefix}other"} == preview["differences"][-1]
-    done = send(member.alice, file.content, prune=True, previewed=preview["revision"]).json()
+    assert {"change": "deleted", "key": f"{prefix}other", "newer": True} == preview["differences"][-1]
+    done = send(member.alice, file.content, prune=True, newer="overwrite", previewed=preview["revision"]).json()
     assert (before, before + 2) == (done["revision_before"], done["revision"])
     again = member.alice.get("/v1/export", params={"prefix": prefix, "format": syntax}).content
     assert file.content.rpartition(b"revision")[0] == again.rpartition(b"revision")[0]
@@ -67,6 +67,41 @@ def test_an_outdated_preview_changes_nothing(member):
     assert ((409, "import-outdated"), before) == (kind(answer), revision(member))
 
 
+def test_a_key_that_was_deleted_since_the_preview_does_not_come_back(member):
+    send(member.root, "gone/a: 1")
+    previewed = send(member.root, "gone/a: 1\ngone/b: 2", dry_run=True).json()["revision"]
+    member.root.delete("/v1/keys/gone/a")
+    assert (409, "import-outdated") == kind(send(member.root, "gone/a: 1\ngone/b: 2", previewed=previewed))
+
+
+@pytest.mark.parametrize("path", ["/v1/export?prefix=got/", "/v1/keys?prefix=got/", "/v1/keys/got/%FF"])
+def test_an_answer_is_imported_and_reverts_only_on_request(member, path):
+    member.root.put("/v1/keys/got/%FF", content=b"\0\xff")
+    file = member.root.get(path).content
+    before = member.root.put("/v1/keys/got/%FF", content=b"later").json()["mod_revision"]
+    assert (409, "file-outdated") == kind(send(member.root, file))
+    assert (1, before) == (send(member.root, file, newer="keep").json()["newer"], revision(member))
+    assert 1 == send(member.root, file, newer="overwrite").json()["changed"]
+    assert "AP8=" == member.root.get("/v1/keys/got/%FF").json()["value_base64"]
+
+
+def test_a_page_or_an_error_of_v1_deletes_and_writes_nothing(member):
+    member.put_all(["page/a", "page/b"])
+    before = revision(member)
+    for query in ("prefix=page/&limit=1", "prefix=page/&keys_only=true", "limit=no"):
+        file = member.root.get(f"/v1/keys?{query}").content
+        assert 400 == send(member.root, file, prefix="page/", prune=True).status_code
+    assert (400, before) == (send(member.root, file).status_code, revision(member))
+
+
+def test_a_compacted_history_is_a_warning(member):
+    member.put("compacted/a")
+    file = member.root.get("/v1/export?prefix=compacted/").content
+    last = member.root.delete("/v1/keys/compacted/a").json()["revision"]
+    member.root.post("/v1/compact", json={"revision": last}).raise_for_status()
+    assert "compacted/a" in send(member.root, file).json()["warnings"][0]
+
+
 REFUSED = {
     "no text": (b"a: 1\nb: \xff", {}, "bad-file", "line 2"),
     "no value": ("a: 1\nb:", {}, "bad-file", "line 2"),
@@ -80,6 +115,7 @@ REFUSED = {
     "aliases": (f"a: &x {'x' * 10**6}\n" + "".join(f"k{n}: *x\n" for n in range(9000)), {}, "file-too-large", "bytes"),
     "wide JSON": ('{"a": {"b": [' + "{}," * 600_000 + "1]}}", {}, "bad-file", "no entry"),
     "wide YAML": ("a:\n  b: [" + "{}," * 600_000 + "1]", {}, "bad-file", "no entry"),
+    "long outer name": (json.dumps({"x" * 10**6: dict.fromkeys(range(9000), "")}), {}, "file-too-large", "bytes"),
     "documents": ("---\n" * 500_000, {}, "bad-file", "second document"),
 }
 

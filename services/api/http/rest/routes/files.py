@@ -21,7 +21,7 @@ from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import FILE_BODY, api_router
 from quorate.api.http.rest.store import Reader, Store
 from quorate.keyfiles import changes, outcome, reading
-from quorate.keyfiles.changes import Overtaken, Plan
+from quorate.keyfiles.changes import Newer, Outdated, Overtaken, Plan
 from quorate.keyfiles.documents import BadFile
 from quorate.keyfiles.reading import CannotPrune, KeyFile
 from quorate.keyfiles.writing import WRITERS
@@ -47,6 +47,7 @@ class ImportedKey(Named):
     """A key that differs between the file and the store."""
 
     change: str = Field(description="`added`, `changed` or `deleted`.")
+    newer: bool | None = Field(default=None, description="Whether the key was changed after the file was made.")
 
 
 class Imported(Model):
@@ -57,6 +58,8 @@ class Imported(Model):
     deleted: int = Field(description="Number of keys that `prune` deletes.")
     unchanged: int = Field(description="Number of keys that are as in the file already.")
     left_out: int = Field(description="Number of keys that are skipped because of a lease.")
+    newer: int = Field(description="Number of differing keys that were written or deleted after the file was made.")
+    warnings: list[str] | None = Field(default=None, description="Effects that the file may not be meant to have.")
     revision: int = Field(description="Revision of the last change; with dry_run, the value for `previewed`.")
     revision_before: int | None = Field(default=None, description="If keys were changed: `to` for `/v1/undo`.")
     undo: str | None = Field(default=None, description="If keys were changed: a command that takes the import back.")
@@ -96,7 +99,7 @@ async def export_keys(
     summary="Write the keys of a file",
     dependencies=FILE_BODY,
     response_model_exclude_none=True,
-    responses={409: {"model": models.Problem, "description": "A key was changed since the dry run, or meanwhile."}},
+    responses={409: {"model": models.Problem, "description": "A key is newer than the file or the dry run."}},
     openapi_extra={"requestBody": {"required": True, "content": {"text/plain": TEXT}}},
 )
 async def import_keys(
@@ -108,13 +111,17 @@ async def import_keys(
     ] = None,
     prune: Annotated[bool, Query(description="Delete the keys below the prefix that the file lacks.")] = False,
     leased: Annotated[bool, Query(description="Also write and delete keys that are on a lease.")] = False,
+    newer: Annotated[
+        Newer | None, Query(description="For keys that were written after the file was made. Default: fail.")
+    ] = None,
     dry_run: Annotated[bool, Query(description="Change nothing; only list the keys that would change.")] = False,
     previewed: Annotated[
         int | None, Query(ge=1, le=REVISION_MAX, description="`revision` of the dry run: fail if that is outdated.")
     ] = None,
 ) -> Imported:
-    """The body is an export, a map of keys to values, or the output of `etcdctl get -w json` or `consul kv export`.
-    It may have 10,000 keys and the size of one request, 2 MiB by default. A bad file changes nothing.
+    """The body is an export, a map or list of keys and values, an answer of `/v1/keys`, or the output of
+    `etcdctl get -w json` or `consul kv export`. It may have 10,000 keys and the size of one request, 2 MiB by default.
+    A bad or outdated file changes nothing.
     """
     if not dry_run:
         store.check_writing()
@@ -124,15 +131,20 @@ async def import_keys(
         try:
             file = await _read(store, await request.body())
             plan = await changes.compare(keys, file, file.scope(query_bytes(request, "prefix"), prune, "%s"), leased)
+            await changes.review(keys, file, plan, newer)
             if dry_run:
                 return Imported.model_validate({**outcome.answer(plan), "differences": outcome.differences(plan)})
-            _check_preview(plan, previewed)
+            if newer is None:
+                changes.check_newer(plan, "%s")
+            await _check_preview(keys, plan, previewed)
             batches = list(changes.batches(plan.changes, keys.writes_max))
             await changes.rehearse(keys, batches, has_user=True)
             # An import that has begun is finished, even if its client disconnects.
             await asyncio.shield(_write(keys, plan, batches))
         except BadFile as fault:
             raise _bad_file(str(fault)) from None
+        except Outdated as reason:
+            raise Problem(409, "file-outdated", f"{reason} (nothing was changed)", Code.ABORTED) from None
         except CannotPrune as reason:
             raise Problem(400, "bad-parameter", str(reason), Code.INVALID_ARGUMENT) from None
     return Imported(**outcome.answer(plan))
@@ -214,13 +226,14 @@ async def _read(store: Store, body: bytes) -> KeyFile:
     return file
 
 
-def _check_preview(plan: Plan, previewed: int | None) -> None:
+async def _check_preview(keys: _Keys, plan: Plan, previewed: int | None) -> None:
     if previewed is None:
         return
     if previewed > plan.revision:
         raise CallFailed(errors.FUTURE_REV)
-    if newer := next((change for change in plan.changes if change.mod_revision > previewed), None):
-        detail = f"{reading.shown(newer.key)} was changed since the preview; nothing was changed"
+    newer, _ = await changes.changed_since(keys, plan, previewed)
+    if newer:
+        detail = f"{reading.shown(newer[0].key)} was changed since the preview; nothing was changed"
         raise Problem(409, "import-outdated", detail, Code.ABORTED)
 
 
