@@ -60,7 +60,7 @@ HIDDEN: Final = "***"  # shown in place of a password
 OWN_FLAGS: Final = {  # flags without a setting: name -> kind and help
     "config-file": (
         "str",
-        "YAML or JSON file with the settings; all other flags and the environment are then ignored.",
+        "YAML or JSON file with the settings; etcd's other flags and variables are then ignored.",
     ),
     "version": ("bool", "Print the version and exit."),
 }
