@@ -1,5 +1,5 @@
 # Settings of one of three members, for `quorate --config-file`. Keys are etcd's flags without the leading dashes. With this
-# file, other flags and ETCD_* variables are ignored. Write durations with a unit, such as 40s.
+# file, etcd's flags and their variables are ignored. Write durations with a unit, such as 40s.
 
 name: infra1
 data-dir: /var/lib/quorate

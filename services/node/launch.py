@@ -137,7 +137,7 @@ def _settings(line: flags.CommandLine) -> Config:
 def _start_supervisor(config: Config, lock: int) -> NoReturn:
     rendered = config.run_path / RENDERED_FILE
     configuration.render(config, rendered)
-    environment = os.environ | {
+    environment = sources.without_passwords(os.environ) | {
         CONFIG_VARIABLE: str(rendered),
         RUN_DIR_VARIABLE: config.run_dir,
         RUN_LOCK_VARIABLE: str(lock),

@@ -1,7 +1,8 @@
 """Sources of settings: the command line wins over ETCD_* variables and defaults; a configuration file replaces all
 three.
 
-The rules and texts are etcd's.
+The rules and texts are etcd's. Quorate's own settings are the exception: their flags and variables also take effect
+beside a file.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import re
 import socket
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -17,7 +18,7 @@ from typing import Final
 from quorate.node.places import RUN_DIR_VARIABLE
 from quorate.node.settings import flags, old_names
 from quorate.node.settings.collected import Settings
-from quorate.node.settings.config import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL
+from quorate.node.settings.config import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL, Quorate
 from quorate.node.settings.flags import FLAGS, CommandLine
 from quorate.node.settings.spelling import without_quotes
 from quorate.node.settings.validation import Invalid, covers
@@ -32,6 +33,16 @@ CONFLICT: Final = (
 SECRET: Final = re.compile(r"PASS|SECRET|TOKEN|KEY|CREDENTIAL")  # occurs in variable names of etcd's images
 
 PEER_TIMEOUT_MS_MIN: Final = 5_000
+
+OWN: Final = frozenset(name for name, flag in FLAGS.items() if flag.heading == Quorate.__name__)
+OF_JOINING: Final = frozenset(  # etcd's flags for its discovery client, with which --join connects
+    f"discovery-{name}"
+    for names in (
+        ("user", "password", "cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify"),
+        ("dial-timeout", "request-timeout", "keepalive-time", "keepalive-timeout"),
+    )
+    for name in names
+)
 
 
 class Conflict(Exception):
@@ -58,6 +69,7 @@ def gather(line: CommandLine, environment: Mapping[str, str]) -> Settings:
             "will be ignored if provided",
             path=path,
         )
+        _add_beside_file(settings, path, line, environment)
     else:
         settings = _from_flags(line, environment)
     _raise_peer_timeouts(settings)
@@ -65,6 +77,56 @@ def gather(line: CommandLine, environment: Mapping[str, str]) -> Settings:
     _drop_covered(settings)
     _advertise_default_host(settings)
     return settings
+
+
+def without_passwords(environment: Mapping[str, str]) -> dict[str, str]:
+    """The environment without the variables that hold a password. The services read it from the rendered settings."""
+    return {variable: text for variable, text in environment.items() if flags.shown(_flag_of(variable), text) == text}
+
+
+def _add_beside_file(settings: Settings, path: str, line: CommandLine, environment: Mapping[str, str]) -> None:
+    """Add Quorate's own flags and variables to the settings of a file, and name all others in a warning.
+
+    Raises Invalid if the file has another value for one of them.
+    """
+    is_joining = settings.values.get("join") or _only(OWN, line, environment).values.get("join")
+    wanted = OWN | OF_JOINING if is_joining else OWN
+    beside = _only(wanted, line, environment)
+    for attribute, value in beside.values.items():
+        if settings.values.get(attribute) in (None, "", []):
+            settings.values[attribute] = value
+        elif settings.values[attribute] != value:
+            name = flags.NAMES[attribute]
+            source = f"--{name}" if name in line.values else _variable_of(name)
+            raise Invalid(f"{source} and the key {name} in {path} have different values: drop one of them")
+    settings.notes += beside.notes
+    if beside.values:
+        used = sorted(flags.NAMES[attribute] for attribute in beside.values)
+        settings.note("info", "Quorate's own settings take effect beside the configuration file", settings=used)
+    others = (FLAGS.keys() | old_names.ALL) - wanted
+    ignored = [f"--{name}" for name in line.values if name in others]
+    ignored += [variable for variable in map(_variable_of, sorted(others)) if environment.get(variable)]
+    if ignored:
+        settings.note("warn", "ignored beside the configuration file; write them into it", settings=ignored, path=path)
+
+
+def _only(names: Container[str], line: CommandLine, environment: Mapping[str, str]) -> Settings:
+    """The settings that these flags and their variables give."""
+    return _from_flags(
+        CommandLine({name: text for name, text in line.values.items() if name in names}),
+        {variable: text for variable, text in environment.items() if _flag_of(variable) in names},
+    )
+
+
+def _variable_of(name: str) -> str:
+    return ENVIRONMENT_PREFIX + name.upper().replace("-", "_")
+
+
+def _flag_of(variable: str) -> str:
+    """The flag that a variable stands for, also if its prefix is misspelt; empty for all others."""
+    right = _right_name(variable) or variable
+    is_ours = right.startswith(ENVIRONMENT_PREFIX)
+    return right.removeprefix(ENVIRONMENT_PREFIX).lower().replace("_", "-") if is_ours else ""
 
 
 def _from_flags(line: CommandLine, environment: Mapping[str, str]) -> Settings:
@@ -79,9 +141,7 @@ def _from_flags(line: CommandLine, environment: Mapping[str, str]) -> Settings:
 
 def _add_environment(texts: dict[str, str], environment: Mapping[str, str], settings: Settings) -> None:
     """Add the variables to the texts of the flags; Conflict if the command line sets the same one."""
-    names = {
-        ENVIRONMENT_PREFIX + name.upper().replace("-", "_"): name for name in (*FLAGS, *flags.OWN_FLAGS, *old_names.ALL)
-    }
+    names = {_variable_of(name): name for name in (*FLAGS, *flags.OWN_FLAGS, *old_names.ALL)}
     used = set()
     given = {name for name in texts if name not in flags.OWN_FLAGS or name == "config-file"}
     for variable, name in names.items():

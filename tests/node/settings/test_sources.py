@@ -1,5 +1,6 @@
 """The command line wins over the environment, and a configuration file replaces both."""
 
+import inspect
 import json
 from pathlib import Path
 
@@ -7,8 +8,8 @@ import pytest
 
 from quorate.node.settings import sources, validation
 from quorate.node.settings.collected import Settings
-from quorate.node.settings.config import Config
-from quorate.node.settings.flags import parse_arguments
+from quorate.node.settings.config import Config, Quorate
+from quorate.node.settings.flags import FLAGS, NAMES, parse_arguments
 from quorate.node.settings.sources import CONFLICT, Conflict
 from quorate.node.settings.validation import Invalid
 
@@ -422,3 +423,56 @@ def test_a_port_that_is_named_twice_is_opened_once() -> None:
     found = gather("--listen-client-urls=http://0.0.0.0:1,http://127.0.0.1:1,http://[::]:1,http://127.0.0.1:2")
     assert found.config().listen_client_urls == ["http://0.0.0.0:1", "http://127.0.0.1:2"]
     assert "listening once for two URLs of one port" in messages(found, "info")
+
+
+def other_text(name: str) -> str:
+    """A valid value of a flag that is not its default."""
+    flag = FLAGS[name]
+    return {"bool": str(not flag.default), "int": "7", "duration": "7h"}.get(flag.kind, "/other")
+
+
+@pytest.mark.parametrize("name", [NAMES[attribute] for attribute in inspect.get_annotations(Quorate)])
+def test_own_settings_mean_the_same_beside_a_file(tmp_path: Path, name: str) -> None:
+    path, text, attribute = tmp_path / "etcd.yml", other_text(name), FLAGS[name].attribute
+    variable = "ETCD_" + name.upper().replace("-", "_")
+    wanted = gather(f"--{name}={text}").values[attribute]
+    for content in ("name: m1", f"{name}: {text}"):
+        path.write_text(content)
+        assert wanted == gather(f"--config-file={path}", f"--{name}={text}").values[attribute]
+        assert wanted == gather(ETCD_CONFIG_FILE=str(path), **{variable: text}).values[attribute]
+
+
+def test_a_file_and_an_own_setting_must_not_differ(tmp_path: Path) -> None:
+    path = tmp_path / "etcd.yml"
+    path.write_text("backup-to: /one\njoin: ''")
+    assert ["http://a:1"] == gather(f"--config-file={path}", "--join=http://a:1").config().join
+    with pytest.raises(Invalid, match=r"^--backup-to and the key backup-to in .* drop one of them$"):
+        gather(f"--config-file={path}", "--backup-to=/other")
+    with pytest.raises(Invalid, match=r"^ETCD_BACKUP_TO and the key"):
+        gather(f"--config-file={path}", ETCD_BACKUP_TO="/other")
+
+
+@pytest.mark.parametrize(
+    ("content", "flags", "user"),
+    [("join: http://a:1", [], "root:pw"), ("", ["--join=http://a:1"], "root:pw"), ("", [], "")],
+)
+def test_the_login_for_joining_counts_beside_a_file(tmp_path: Path, content: str, flags: list[str], user: str) -> None:
+    path = tmp_path / "etcd.yml"
+    path.write_text(content)
+    found = gather(f"--config-file={path}", *flags, ETCD_DISCOVERY_USER="root:pw")
+    assert user == found.config().discovery_user
+    assert "root:pw" not in str(found.notes)
+
+
+def test_settings_without_effect_beside_a_file_are_named(tmp_path: Path) -> None:
+    path = tmp_path / "etcd.yml"
+    path.write_text("name: m1")
+    found = gather(f"--config-file={path}", "--force-new-cluster", ETCD_NAME="m2", QUORATE_BACKUP_TO="/b")
+    assert ["--force-new-cluster", "ETCD_NAME"] == found.notes[-1].fields["settings"]
+    assert "did you mean ETCD_BACKUP_TO?" in messages(found, "warn")[0]
+
+
+def test_only_variables_with_a_password_are_withheld_from_the_services() -> None:
+    kept = {"ETCD_NAME": "a:b", "HOME": "/root", "DISCOVERY_PASSWORD": "of another program"}
+    secret = {"ETCD_DISCOVERY_USER": "root:pw", "ETCD_DISCOVERY_PASSWORD": "pw", "QUORATE_DISCOVERY_PASSWORD": "pw"}
+    assert kept == sources.without_passwords(kept | secret)
