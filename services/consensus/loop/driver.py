@@ -34,7 +34,7 @@ from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat,
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire import errors, levels, system
-from quorate.wire.messages import APPLIED, SNAPSHOT_POSITION, Kind, Part
+from quorate.wire.messages import APPLIED, PROMPT_S, SNAPSHOT_POSITION, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint
 
 FRAMES_MAX: Final = 64  # received in one turn
@@ -123,6 +123,8 @@ class Driver:
         self._flush_due = False
         self._next_tick = loop.time() + times.tick_s
         self._sure_at = system.clock.monotonic() + STORAGE_S_MAX
+        self._received_at = system.clock.monotonic()  # the start of the last turn
+        self._backlog_until = 0.0  # chunks that are read until then may have waited through a stall
         self._next_read_index_at = 0.0  # when to ask the quorum again about a database that is ahead of the log
 
     # --- life ---
@@ -205,12 +207,13 @@ class Driver:
         connections = stream.connections
         batches = self._endpoint.receive(FRAMES_MAX)
         is_late = stream.connections != connections  # storage restarted meanwhile: its messages are old
+        add_of_worker = self.proposals.add_delayed if self._reads_backlog(now) else self.proposals.add
         for channel, arrived in batches:
             for kind, body in arrived:
                 if self.divergence.finding and kind in (Kind.PROPOSE, Kind.READ):
                     self.proposals.refuse(channel, body, errors.CORRUPT)
                 elif kind == Kind.PROPOSE:
-                    add = self.proposals.add_of_storage if channel is stream.channel else self.proposals.add
+                    add = self.proposals.add_of_storage if channel is stream.channel else add_of_worker
                     add(channel, body, now)
                 elif kind == Kind.READ:
                     self.reads.add(channel, body, now)
@@ -224,6 +227,19 @@ class Driver:
             process = self.intake.process
             for message in inbox:
                 process(message)
+
+    def _reads_backlog(self, now: float) -> bool:
+        """Whether the input of the turn that began at `now` may have waited in its socket while this process stalled.
+
+        Each tick makes a turn, so a longer gap is a stall. Its backlog may take several turns.
+        """
+        read_at = system.clock.monotonic()
+        has_stalled = read_at - self._received_at > self.times.tick_s + PROMPT_S
+        self._received_at = now
+        is_backlog = has_stalled or now < self._backlog_until
+        if has_stalled or (is_backlog and self._endpoint.has_more):
+            self._backlog_until = read_at + PROMPT_S
+        return is_backlog
 
     def _work(self, now: float) -> None:
         core = self.core

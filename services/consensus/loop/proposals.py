@@ -9,7 +9,8 @@ term is committed, an older one that was not committed before it never will be. 
 
 A client that gave up may have written a newer value since. Three rules keep its old write from replacing that value:
 
-1. A chunk that had to wait is proposed only right after its api worker has said which commands are still wanted.
+1. A chunk that had to wait, here or in the socket, is proposed only right after its api worker has said which commands
+   are still wanted.
 2. Chunks are proposed in the order of their arrival, and none while an entry of an earlier term is undecided.
 3. A chunk is refused once a newer one of this member may be committed.
 
@@ -106,6 +107,12 @@ class Proposals:
         """Add a chunk of an api worker to the next entry."""
         self._arrivals += 1
         self._open.append(Waiting(channel, body, self._arrivals, now + self._timeout_s, now))
+
+    def add_delayed(self, channel: Channel, body: bytes, now: float) -> None:
+        """Add a chunk of an api worker that waited for an unknown time before it was read."""
+        self.add(channel, body, now)
+        self._open[-1].wanted_at = -inf
+        self._is_due = True
 
     def add_of_storage(self, channel: Channel, body: bytes, now: float) -> None:
         """Add a chunk of storage. It passes the checks of the held chunks before it is proposed."""

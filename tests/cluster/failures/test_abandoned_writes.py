@@ -10,6 +10,7 @@ from urllib.request import Request, urlopen
 
 import grpc
 import h2.connection
+import pytest
 
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
@@ -127,3 +128,25 @@ def test_writes_that_were_given_up_during_a_failover_never_take_effect() -> None
         assert [v2_value(member, f"{moment}-v2") for moment in MOMENTS] == ["before"] * len(MOMENTS)
         wait_until(lambda: not any(call.exception() for call in awaited), "the awaited writes succeed in time", 0)
         assert "Traceback" not in member.log_path.read_text()
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+def test_writes_that_were_given_up_while_consensus_stood_never_take_effect(is_leader: bool) -> None:
+    with quorate_cluster(3, "--enable-v2", "--election-timeout=2000") as cluster, ThreadPoolExecutor() as pool:
+        leader = cluster.leader()
+        member = next(node for node in cluster.nodes if (node is leader) == is_leader)
+        for way in WAYS:
+            put(member, way.encode(), b"before")
+        v2_value(member, "v2", "before")
+        urlopen(f"http://{member.endpoint}/v1/keys/v2", timeout=30).close()  # loads the application
+        with paused(member, "consensus"):
+            awaited = pool.submit(put, member, b"awaited", b"written")
+            with ExitStack() as clients:
+                for way, send in WAYS.items():
+                    if way != "grpc-cancel":  # its last step needs consensus
+                        clients.enter_context(send(member, way))
+            urlopen(f"http://{member.endpoint}/version", timeout=30).close()  # api has seen the connections end
+        awaited.result()
+        member.wait_ready()
+        assert {way: get(member, way.encode()) for way in WAYS} == dict.fromkeys(WAYS, b"before")
+        assert "before" == v2_value(member, "v2")

@@ -343,3 +343,15 @@ def test_a_decision_of_a_leaders_storage_holds_only_in_its_term(
     member.ask()
     assert member.proposed == [[number]] * goes_on
     assert member.proposals.waiting == 0
+
+
+def test_a_chunk_that_waited_in_the_socket_is_proposed_only_if_it_is_still_wanted() -> None:
+    member = Member()
+    for number in (1, 2):
+        member.wanted[chunk(number)[: CHUNK.size]] = chunk(number)
+        member.proposals.add_delayed(member.worker.channel, chunk(number), member.now)
+    member.write(3)
+    assert [] == member.entries
+    member.give_up(1)
+    member.answer()
+    assert [[2, 3]] == [chunks for _, chunks in member.entries]
