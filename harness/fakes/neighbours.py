@@ -243,6 +243,9 @@ class NoNetwork:
     def active_since(self, member_id: int) -> float | None:
         return None
 
+    def has_reached(self, member_id: int) -> bool:
+        return False
+
     def level_of(self, member_id: int) -> int | None:
         return None
 

@@ -20,7 +20,7 @@ from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.consensus.log.segments import DIRECTORY_MODE, segment_paths, write_durably
-from quorate.consensus.start.member_list import fetch_members
+from quorate.consensus.start.member_list import FetchMembers, fetch_members
 from quorate.discovery import v3
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import logs
@@ -49,7 +49,6 @@ PASSING_TEXTS: Final = frozenset(  # besides the codes of `v3.PASSING`
 )
 CURES: Final = {  # by a word of the error
     "TLS": "; check --discovery-cacert, --discovery-cert and --discovery-key",
-    "unhealthy": "; a member is down: start it, or name it in --replace",
     **dict.fromkeys(("user", "permission"), "; --discovery-user names a user with the role root"),
 }
 
@@ -71,11 +70,7 @@ def settings(config: Config) -> dict[str, Any]:
         async with connect(config, config.join) as connection:
             return await enter(config, connection, _prober(config))
 
-    try:
-        members = asyncio.run(entered())
-    except EtcdError as error:
-        cure = next((cure for word, cure in CURES.items() if word in str(error)), "")
-        raise DiscoveryFailed(f"cannot join {','.join(config.join)}: {error}{cure}") from error
+    members = asyncio.run(entered())
     own = own_entry(config, members)
     pairs = (f"{config.name if one is own else f'{one.ID:x}'}={url}" for one in members for url in one.peerURLs)
     return {"initial_cluster_state": "existing", "initial_cluster": ",".join(pairs)}
@@ -98,20 +93,48 @@ def connect(config: Config, endpoints: Sequence[str]) -> Connection:
 
 
 async def enter(config: Config, connection: Connection, answers: Answers) -> Sequence[rpc.Member]:
-    """Change the members until this one is listed, and return the list. Raises DiscoveryFailed or EtcdError."""
+    """Change the members until this one is listed, and return the list. Raises DiscoveryFailed."""
     deadline, logged = time.monotonic() + PATIENCE_S, ""
+    members: Sequence[rpc.Member] = ()
     while True:
         try:
             members = await listed(connection)
             if not await _step(config, connection, members, answers):
                 return members
         except EtcdError as error:
-            if not (error.code in v3.PASSING or error.text in PASSING_TEXTS) or time.monotonic() > deadline:
-                raise
-            if error.text != logged:
+            is_final = not (error.code in v3.PASSING or error.text in PASSING_TEXTS) or time.monotonic() > deadline
+            if is_final or error.text != logged:
                 logged = error.text
-                log.warn("cannot join yet; trying again", error=str(error))
+                sentence = f"{error}{_cure(error, members, answers, own_entry(config, members))}"
+                if is_final:
+                    raise DiscoveryFailed(f"cannot join {','.join(config.join)}: {sentence}") from error
+                log.warn("cannot join yet; trying again", error=sentence)
             await asyncio.sleep(PAUSE_S)
+
+
+def _cure(error: EtcdError, members: Sequence[rpc.Member], answers: Answers, own: rpc.Member | None) -> str:
+    """The end of a sentence with the cause of an error and its cure; empty if the error says enough."""
+    others = [one for one in members if one is not own]
+    if error.code == errors.Code.UNIMPLEMENTED:  # a peer port answers only a few calls
+        urls = ",".join(url for one in others for url in one.clientURLs)
+        return f"; --join needs the client URL of a member, not a peer URL{urls and f': write --join {urls}'}"
+    if error.text == errors.TOO_MANY_LEARNERS.text:
+        return "".join(_learner_cure(one, answers(one)) for one in others if one.isLearner)
+    if error.text in (errors.UNHEALTHY.text, errors.MEMBER_NOT_ENOUGH_STARTED.text):
+        silent = [f"{_name(one)} at {','.join(one.peerURLs)}" for one in others if not answers(one)]
+        if silent:
+            return f"; no answer from {', '.join(silent)}: start that member, or name it in --replace"
+        return "; all members answer, and have to be connected for five seconds"
+    if not members and error.code in v3.PASSING and not any(word in str(error) for word in CURES):
+        return "; --join needs the client URL of a running member, with its scheme, in a cluster that has a majority"
+    return next((cure for word, cure in CURES.items() if word in str(error)), "")
+
+
+def _learner_cure(learner: rpc.Member, is_running: bool) -> str:
+    named = f"the learner {_name(learner)} at {','.join(learner.peerURLs)}"
+    if is_running:
+        return f"; {named} has to get its vote first: wait, or run `quoratectl member promote {learner.ID:x}`"
+    return f"; {named} does not answer: start it, or run `quoratectl member remove {learner.ID:x}`"
 
 
 async def listed(connection: Connection) -> Sequence[rpc.Member]:
@@ -190,8 +213,13 @@ def _leave_mark(config: Config, members: Sequence[rpc.Member]) -> None:
     write_durably(mark_of(config), "\n".join(url for one in members for url in one.clientURLs).encode())
 
 
+def fetcher(config: Config) -> FetchMembers:
+    """Asks peer ports with this member's peer certificate."""
+    return fetch_members(contexts.DialContexts(policy.peer_side(config)).context)
+
+
 def _prober(config: Config) -> Answers:
-    fetch = fetch_members(contexts.DialContexts(policy.peer_side(config)).context)
+    fetch = fetcher(config)
 
     def answers(member: rpc.Member) -> bool:
         for url in member.peerURLs:

@@ -10,6 +10,7 @@ import pytest
 
 from quorate.client import methods
 from quorate.client.errors import UNAVAILABLE, EtcdError
+from quorate.consensus.start.member_list import Known
 from quorate.discovery import joining, promotion
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.node.settings import validation
@@ -28,11 +29,18 @@ class Model:
     def __init__(self, cut: int = -1, fault: Exception | None = None) -> None:
         self.members = {n: rpc.Member(ID=n, name=f"m{n}", peerURLs=[f"http://m{n}:2380"]) for n in (1, 2, 3)}
         self.running = {1, 2}
+        self.reached: dict[int, frozenset[int]] = {}  # by the member that dials; an older release does not tell
         self.changes: list[str] = []
         self._moments, self._cut, self._fault = count(), cut, fault
 
     def answers(self, member: rpc.Member) -> bool:
         return member.ID in self.running
+
+    def fetch(self, url: str, _timeout_s: float) -> Known:
+        number = next(one.ID for one in self.members.values() if url in one.peerURLs)
+        if number not in self.running:
+            raise OSError("connection refused")
+        return Known(1, [], 1, self.reached.get(number))
 
     async def call(self, method: object, request: Any) -> object:
         self._moment()
@@ -136,9 +144,9 @@ def test_a_learner_is_promoted_once_and_only_after_its_start(tmp_path: Path) -> 
     own, model = config(tmp_path, "m4", "m4"), Model()
     connection: Any = model
     enter(own, model)
-    assert not asyncio.run(promotion.attempt(own, connection))
+    assert not asyncio.run(promotion.attempt(own, connection, model.fetch))
     model.members[9].name = "m4"
-    assert [True, True] == [asyncio.run(promotion.attempt(own, connection)) for _ in range(2)]
+    assert [True, True] == [asyncio.run(promotion.attempt(own, connection, model.fetch)) for _ in range(2)]
     assert ["add learner", "promote"] == model.changes
 
 
@@ -146,3 +154,40 @@ def test_a_learner_is_promoted_once_and_only_after_its_start(tmp_path: Path) -> 
 def test_contradicting_flags_are_refused(tmp_path: Path, flags: dict[str, Any]) -> None:
     with pytest.raises(validation.Invalid, match="--join"):
         validation.check(replace(config(tmp_path, "m4", "m4", "m3"), **flags))
+
+
+def test_a_learner_is_promoted_only_when_each_running_voter_has_reached_it(tmp_path: Path) -> None:
+    own, model = config(tmp_path, "m4", "m4"), Model()
+    connection: Any = model
+    enter(own, model)
+    model.members[9].name = "m4"
+    model.reached = {1: frozenset({2, 9}), 2: frozenset({1})}
+    with pytest.raises(DiscoveryFailed, match=r"^m2 cannot reach this member at http://m4:2380.*member remove 9"):
+        asyncio.run(promotion.attempt(own, connection, model.fetch))
+    assert ["add learner"] == model.changes
+    model.reached[2] |= {9}
+    assert asyncio.run(promotion.attempt(own, connection, model.fetch))
+
+
+@pytest.mark.parametrize(
+    ("cut", "error", "running", "text"),
+    [
+        (2, EtcdError(12, "unknown method MemberAdd"), {1, 2}, "not a peer URL: write --join http://m1:2379$"),
+        (2, errors.TOO_MANY_LEARNERS, {1, 2}, "learner m3 at http://m3:2380 does not answer.*member remove 3`$"),
+        (2, errors.TOO_MANY_LEARNERS, {1, 2, 3}, "learner m3 at http://m3:2380 has to get .*member promote 3`$"),
+        (2, errors.UNHEALTHY, {1, 3}, "no answer from m2 at http://m2:2380"),
+        (2, errors.MEMBER_NOT_ENOUGH_STARTED, {1, 3}, "no answer from m2 at http://m2:2380"),
+        (0, EtcdError(UNAVAILABLE, "connection refused"), {1, 2}, "client URL of a running member"),
+        (0, errors.PERMISSION_DENIED, {1, 2}, "--discovery-user names"),
+    ],
+)
+def test_a_failure_names_its_cause_and_its_cure(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cut: int, error: Any, running: set[int], text: str
+) -> None:
+    monkeypatch.setattr(joining, "PATIENCE_S", -1)
+    model = Model(cut, EtcdError(int(error.code), error.text))
+    model.running = running
+    model.members[1].clientURLs.append("http://m1:2379")
+    model.members[3].isLearner = True
+    with pytest.raises(DiscoveryFailed, match=text):
+        enter(config(tmp_path, "m4", "m4"), model)

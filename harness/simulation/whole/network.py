@@ -175,6 +175,9 @@ class NodeNetwork:
             return None
         return self._node.clock.read() - 60.0 if number != self._node.member_id else None
 
+    def has_reached(self, number: int) -> bool:
+        return self.active_since(number) is not None
+
     def level_of(self, number: int) -> int | None:
         return None if self.active_since(number) is None else self._network.by_id[number].level
 

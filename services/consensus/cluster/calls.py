@@ -399,7 +399,7 @@ class Calls:
                 raise CallFailed(errors.MEMBER_NOT_FOUND)
             if not member.is_learner:
                 raise CallFailed(errors.MEMBER_NOT_LEARNER)
-            if not self._has_log(member_id):
+            if not self._may_vote(member_id):
                 raise CallFailed(errors.LEARNER_NOT_READY)
 
         def votes(now: Membership) -> bool:
@@ -410,12 +410,15 @@ class Calls:
 
         self.change_conf([ConfChange(ConfChangeKind.ADD_VOTER, member_id)], b"", votes, response, answer, check)
 
-    def _has_log(self, member_id: int) -> bool:
-        """True if the member has nearly the whole log, as far as the leader knows."""
+    def _may_vote(self, member_id: int) -> bool:
+        """True if the member has nearly the whole log, and the leader has reached it at its peer URL.
+
+        The log also arrives on streams that the member opened. Two voters with wrong URLs could not reach each other.
+        """
         core = self._replica.core
         progress = core.progress()
         match_index = progress[member_id].match_index if member_id in progress else 0
-        return match_index >= core.last_index * READY_SHARE
+        return match_index >= core.last_index * READY_SHARE and self._replica.network.has_reached(member_id)
 
     def _give_votes(self) -> None:
         """Promote joining members that have the log, one at a time. Does nothing unless this member leads."""
@@ -423,7 +426,7 @@ class Calls:
         if not self._replica.is_leader:
             return
         for member in self._replica.membership.members.values():
-            if member.is_joining and self._has_log(member.id):
+            if member.is_joining and self._may_vote(member.id):
                 if core.propose_conf_change([ConfChange(ConfChangeKind.ADD_VOTER, member.id)]) is None:
                     log.info("a member that was added has the log and gets its vote", member_id=f"{member.id:x}")
                     self._replica.schedule()

@@ -76,7 +76,9 @@ class Inquiries:
         if request.path.startswith(PROMOTE):
             return self._promote(request)
         has_leader, index = self._currency()  # first, so that the list is at least as new as its index
-        return answer(request, self._replica.membership, has_leader, index)
+        membership = self._replica.membership
+        reached = filter(self._replica.network.has_reached, membership.members)
+        return answer(request, membership, has_leader, index, reached)
 
     def _hash_kv(self, request: Request, body: bytes) -> bytes:
         cluster = self._replica.membership.cluster_id

@@ -28,6 +28,9 @@ class Network(Protocol):
     def active_since(self, member_id: int) -> float | None:
         """The time (monotonic seconds) since which a member is connected; None if it is not."""
 
+    def has_reached(self, member_id: int) -> bool:
+        """True if a member is connected, and this one dialled it at its peer URL."""
+
     def level_of(self, member_id: int) -> int | None:
         """The level of features (`wire.levels`) that a connected member knows; None if it is not connected."""
 

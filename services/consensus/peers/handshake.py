@@ -28,6 +28,8 @@ ID_LARGEST: Final = (1 << 64) - 1
 MEMBERSHIP_INDEX: Final = "X-Quorate-Membership-Index"  # with /members: the log index of the list
 EMPTY_LOG: Final = "X-Quorate-Empty-Log"  # EMPTY_LOG and KNOWS_RECEIVER: older members neither send nor read them
 KNOWS_RECEIVER: Final = "X-Quorate-Knows-Receiver"
+OTHER_LEADER: Final = "X-Quorate-Other-Leader"  # OTHER_LEADER and REACHED: versions up to 0.3.0 do not know them
+REACHED: Final = "X-Quorate-Reached"  # with /members: the members that answer the sender at their peer URLs
 LEVEL: Final = "X-Quorate-Level"  # of the features that the sender knows (wire.levels); version 0.1.0 says none
 REMOVED_TEXT: Final = "the member has been permanently removed from the cluster"
 
@@ -169,10 +171,13 @@ def parse_status(head: bytes) -> HTTPStatus:
         raise BadRequest("not an HTTP response") from error
 
 
-def answer(request: Request, membership: Membership, has_leader: bool, seen_index: int) -> bytes:
+def answer(
+    request: Request, membership: Membership, has_leader: bool, seen_index: int, reached: Iterable[int] = ()
+) -> bytes:
     """Answer a plain HTTP client on the peer port.
 
     `membership` is at least as new as `seen_index`, which is 0 if this member cannot tell whether it is up to date.
+    `reached` are the members that this one has dialled.
     """
     cluster = membership.cluster_id
     if request.path == "/downgrade/enabled" and request.method == "GET":
@@ -185,7 +190,7 @@ def answer(request: Request, membership: Membership, has_leader: bool, seen_inde
     headers: list[str] = []
     if request.path == "/members":
         content: object = [member.as_json() for member in membership.ordered()]
-        headers += [f"{MEMBERSHIP_INDEX}: {seen_index}"]
+        headers += [f"{MEMBERSHIP_INDEX}: {seen_index}", f"{REACHED}: {' '.join(f'{one:x}' for one in reached)}"]
     elif request.path == "/version":
         version = membership.cluster_version
         content = {"etcdserver": ETCD_VERSION, "etcdcluster": version or "not_decided", "storage": version or "unknown"}

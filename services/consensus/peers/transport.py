@@ -199,6 +199,11 @@ class Peers:
         peer = self.peers.get(member_id)
         return peer.active_since if peer is not None else None
 
+    def has_reached(self, member_id: int) -> bool:
+        """True if a stream is open that this member dialled. Only that proves the other member's peer URL."""
+        peer = self.peers.get(member_id)
+        return peer is not None and peer.links[URGENT].outgoing is not None
+
     def level_of(self, member_id: int) -> int | None:
         """The level of features that a connected member knows; None if it is not connected."""
         return self._levels[member_id] if (member_id, URGENT) in self._incoming else None

@@ -15,7 +15,7 @@ from typing import Final
 
 from quorate.consensus.members.membership import Member
 from quorate.consensus.peers.connections import Contexts, to_peer
-from quorate.consensus.peers.handshake import MEMBERSHIP_INDEX
+from quorate.consensus.peers.handshake import MEMBERSHIP_INDEX, REACHED
 from quorate.node import logs
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.tls.failures import explain
@@ -36,6 +36,7 @@ class Known:
     cluster_id: int
     members: list[Member]
     index: int = 0  # log index of the list; 0 if the member cannot tell whether it is up to date
+    reached: frozenset[int] | None = None  # members that it has dialled; None from versions up to 0.3.0
 
 
 # (url of a peer, timeout); raises OSError or ValueError
@@ -158,6 +159,8 @@ def fetch_members(context: Contexts) -> FetchMembers:
             if not isinstance(listed, list):
                 raise ValueError("peer answered with something else than its members")
             index = int(response.headers.get(MEMBERSHIP_INDEX, "0"))
-            return Known(cluster_id, [Member.from_json(fields) for fields in listed], index)
+            dialled = response.headers.get(REACHED)
+            reached = None if dialled is None else frozenset(int(one, 16) for one in dialled.split())
+            return Known(cluster_id, [Member.from_json(fields) for fields in listed], index, reached)
 
     return fetch
