@@ -24,15 +24,15 @@ from quorate.consensus.peers.handshake import REMOVED_TEXT
 from quorate.consensus.peers.port import ClientCalls, Handlers, PeerPort
 from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
 from quorate.consensus.peers.traffic import RoundTrips, traffic_json
-from quorate.consensus.peers.transport import Peers, PeerSettings
+from quorate.consensus.peers.transport import ABSENT_RETRY_S, Peers, PeerSettings
 from quorate.consensus.raft.messages import NOBODY, InstallSnapshot
 from quorate.consensus.recovery.lost_log import PROBLEM as LOST_LOG
 from quorate.consensus.recovery.lost_log import Hooks, Stopped
 from quorate.consensus.recovery.replacement import Claim, claim_sender
 from quorate.consensus.recovery.stand_in import StandIn
-from quorate.consensus.start import bootstrap, member_list
+from quorate.consensus.start import bootstrap, member_list, opening
 from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.new_cluster import TERMS_APART_MAX, force_new_cluster, record_flag, without_spent_flag
+from quorate.consensus.start.new_cluster import TERMS_APART_MAX
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET
 from quorate.node.process import lifecycle, memory
@@ -54,6 +54,8 @@ log = logs.named()
 ALPN: Final = ["http/1.1", "h2"]  # members offer no protocol, gRPC clients only h2
 SEGMENT_VARIABLE: Final = "QUORATE_WAL_SEGMENT_BYTES"  # for tests on small disks
 REMOVED_GRACE_S: Final = 1.0  # etcd stops a removed member one second later
+LISTEN_S: Final = 2 * ABSENT_RETRY_S  # before a sole voter elects itself, others may reveal another history
+BACKLOG_S: Final = 0.05  # to read the hellos that arrived while the log was opened
 
 
 class Process:
@@ -126,6 +128,7 @@ async def main(config: Config) -> None:
         for url in config.listen_peer_urls
         for one in listen(url, config.socket_reuse_port)
     ]
+    dialled_at = loop.time() + LISTEN_S
     start = await open_log(config, client_context, stop)
     if start is None:
         return
@@ -134,13 +137,16 @@ async def main(config: Config) -> None:
     endpoint = Endpoint(config.run_path, Address(Part.CONSENSUS))
     settings = peer_settings(config, start, files, server_context, client_context)
     process = Process(config, start, endpoint, settings, listeners, expiry)
-    process.member.driver.start(config.api_workers, hasten=start.is_new or config.initial_election_tick_advance)
+    driver = process.member.driver
+    driver.start(config.api_workers, hasten=False)
+    if start.is_new or config.initial_election_tick_advance:
+        loop.call_at(max(dialled_at, loop.time() + BACKLOG_S), driver.hasten)
     memory.release()
     watching = [loop.create_task(process.round_trips.watch())]
     if expiry is not None:
         watching.append(loop.create_task(expiry.watch()))
     try:
-        await ended(process.member.driver, stop, process.removed)
+        await ended(driver, stop, process.removed)
     except DamagedLog as damage:
         raise StartAgain(f"{damage}; starting again to recover from the others") from damage
     except NoSpace as reason:
@@ -164,17 +170,13 @@ async def open_log(config: Config, client_context: Contexts, stop: asyncio.Event
         loop.call_soon_threadsafe(stand_in.begin, claim.cluster_id, claim.lost_id)
 
     hooks = Hooks(claim_sender(client_context), stop.is_set, on_wait)
-    in_force = without_spent_flag(config)
+    terms = random.randint(1, TERMS_APART_MAX)  # noqa: S311 - no secret
     try:
-        start = await asyncio.to_thread(bootstrap.start, in_force, fetch, segment_bytes, hooks)
+        return await asyncio.to_thread(opening.open_log, config, fetch, segment_bytes, hooks, terms)
     except Stopped:
         return None
     finally:
         stand_in.end()
-    if in_force.force_new_cluster and not start.is_new:
-        force_new_cluster(start, random.randint(1, TERMS_APART_MAX))  # noqa: S311 - no secret
-    record_flag(config)
-    return start
 
 
 async def ended(driver: Driver, stop: asyncio.Event, removed: asyncio.Event) -> None:

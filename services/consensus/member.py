@@ -77,7 +77,8 @@ class LocalMember:
         loop = system.running_loop()
         directory = start.wal.directory
         is_recovering = (directory / lost_log.MARK).exists()
-        disk = Disk(start.wal, start.meta, start.meta_files, config.database_path.parent, start.is_new, is_recovering)
+        origin = start.is_new, is_recovering, start.begins_history
+        disk = Disk(start.wal, start.meta, start.meta_files, config.database_path.parent, *origin)
         times = Times(config.heartbeat_interval / 1000, config.election_timeout / 1000)
         core, members = recover(config, start, rng)
         self.driver = driver = Driver(

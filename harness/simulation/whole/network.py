@@ -10,7 +10,7 @@ from http import HTTPStatus
 
 from harness.simulation.whole.config import peer_url
 from harness.simulation.whole.node import SimNode
-from harness.simulation.whole.system.world import MS, SECOND, Process, World, below
+from harness.simulation.whole.system.world import MS, SECOND, Process, Violation, World, below
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import handshake
 from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
@@ -90,6 +90,10 @@ class SimNetwork:
             self.lost += 1
             return
         driver = receiver.consensus.driver
+        if driver is not None and len(driver.core.conf_state.voters) == 1:
+            hello = handshake.Hello(handshake.URGENT, receiver.cluster_id, message.from_id, message.to_id, False, True)
+            if evidence := driver.other_history_in(hello):
+                raise Violation(f"{receiver.name} takes the only history for a second one: {evidence}")
         if driver is not None and message.from_id in driver.membership.removed:
             self.by_id[message.from_id].consensus.reject(message.from_id)  # like the handshake of a real connection
         elif not (_is_exposed(sender := self.by_id[message.from_id], receiver) or _is_exposed(receiver, sender)):

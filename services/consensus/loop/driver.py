@@ -18,6 +18,7 @@ from typing import Final, Protocol
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.space import LogSpace
 from quorate.consensus.log.wal import ENTRY_BYTES
+from quorate.consensus.loop import rivals
 from quorate.consensus.loop.delays import CommitNews, ReadQuorum
 from quorate.consensus.loop.intake import Intake
 from quorate.consensus.loop.proposals import Proposals
@@ -27,8 +28,9 @@ from quorate.consensus.loop.retention import Retention
 from quorate.consensus.loop.role_reports import RoleReports
 from quorate.consensus.loop.snapshots import SnapshotSender
 from quorate.consensus.loop.storage_stream import Disk, StorageStream
-from quorate.consensus.members.membership import KnownMembers, Membership
+from quorate.consensus.members.membership import KnownMembers, Membership, known_membership
 from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage, PeerMessage
+from quorate.consensus.peers.handshake import Hello
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal
 from quorate.consensus.raft.messages import Role as RaftRole
@@ -117,6 +119,8 @@ class Driver:
         self._endpoint = endpoint
         self._observer = observer
         self._hard_state = wal.hard_state
+        in_log = known_membership(members.current, wal.recovered, wal.last_index)
+        self._rivals = rivals.Rivals(self.member_id, in_log, disk.begins_history)
         self._peer_inbox: list[PeerMessage] = []
         self._arriving = members.current  # of the last snapshot that the core received
         self._turn_due = False
@@ -145,9 +149,16 @@ class Driver:
         self.core.stand_back(self.intake.is_unsure)
         self._loop.add_reader(endpoint.fileno(), self.turn)
         self._loop.call_at(self._next_tick, self._tick)
-        if hasten and self.core.conf_state.voters == (self.member_id,) and not self.core.conf_state.is_joint:
-            self.core.campaign()
+        if hasten:
+            self.hasten()
         self.schedule()
+
+    def hasten(self) -> None:
+        """Let a sole voter elect itself now, instead of after an election timeout."""
+        conf = self.core.conf_state
+        if conf.voters == (self.member_id,) and not conf.is_joint and self.core.role is not RaftRole.LEADER:
+            self.core.campaign()
+            self.schedule()
 
     def stop(self) -> None:
         """Stop processing turns."""
@@ -177,6 +188,21 @@ class Driver:
         """
         loss = f"it is empty, and member {witness:x} knows that this member was started before"
         self._fail(loss_mark.leave_mark(self.wal.directory, loss))
+
+    def has_leader_besides(self, member_id: int) -> bool:
+        """True if this member votes, and knows a leader that is not `member_id`. A learner never forgets a leader."""
+        return self.core.leader_id not in (NOBODY, member_id) and self.core.conf_state.is_voter(self.member_id)
+
+    def other_history_in(self, hello: Hello) -> str:
+        """The proof in a hello that this member has begun a second history; empty if there is none."""
+        return self._rivals.evidence(hello, self.core.conf_state)
+
+    def on_other_history(self, evidence: str) -> None:
+        """End the node, and mark the log so that it does not serve again."""
+        try:
+            self._fail(rivals.leave_mark(self.wal.directory, evidence))
+        except OSError as error:
+            self._fail(error)
 
     def _fail(self, error: BaseException) -> None:
         if not self.failure.done():
@@ -426,7 +452,9 @@ class Driver:
         self._reach_members()
 
     def _reach_members(self) -> None:
-        self.network.update(self.members.to_reach(self.core.conf_state.members()))
+        membership = self.members.to_reach(self.core.conf_state.members())
+        self._rivals.note(membership)
+        self.network.update(membership)
 
     # --- time ---
 

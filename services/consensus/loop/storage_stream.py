@@ -55,6 +55,7 @@ class Disk(NamedTuple):
     snapshots_path: Path
     is_new: bool  # this process created the log
     is_recovering: bool  # the log replaces a damaged one
+    begins_history: bool = False  # see `Start`
 
 
 class StorageStream:

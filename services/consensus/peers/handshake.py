@@ -49,6 +49,7 @@ class Hello:
     has_empty_log: bool = False  # the sender founds the cluster and has no entry yet
     knows_receiver: bool = False  # the sender knows that the receiver was started before
     level: int = levels.KNOWN  # of the features that the sender knows
+    has_other_leader: bool = False  # the sender votes, and knows a leader that is not the receiver
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +74,7 @@ def pack_hello(hello: Hello, host: str) -> bytes:
         f"X-Server-Version: {ETCD_VERSION}",
         *[f"{EMPTY_LOG}: true"] * hello.has_empty_log,
         *[f"{KNOWS_RECEIVER}: true"] * hello.knows_receiver,
+        *[f"{OTHER_LEADER}: true"] * hello.has_other_leader,
         f"{LEVEL}: {hello.level}",
         "",
         "",
@@ -112,7 +114,9 @@ def parse_hello(request: Request) -> Hello | None:
         raise BadRequest("a stream that members do not have")
     cluster_id, from_id, to_id = ids
     has_empty_log, knows_receiver = (name.lower() in request.headers for name in (EMPTY_LOG, KNOWS_RECEIVER))
-    return Hello(kind, cluster_id, from_id, to_id, has_empty_log, knows_receiver, level)
+    return Hello(
+        kind, cluster_id, from_id, to_id, has_empty_log, knows_receiver, level, OTHER_LEADER.lower() in request.headers
+    )
 
 
 def has_forgotten(has_empty_log: bool, is_known: bool) -> bool:

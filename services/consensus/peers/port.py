@@ -131,7 +131,10 @@ class PeerPort:
                 return
             has_empty_log, knows_sender = self._receiver.has_empty_log, self._peers.knows_as_started(hello.from_id)
             status, reason = check_hello(hello, membership, self._settings.member_id, has_empty_log, knows_sender)
-            if status is HTTPStatus.CONFLICT and has_empty_log:
+            if evidence := self._receiver.other_history_in(hello):
+                status, reason = HTTPStatus.PRECONDITION_FAILED, "the receiver has begun a second history, and ends"
+                self._loop.call_soon_threadsafe(self._receiver.on_other_history, evidence)
+            elif status is HTTPStatus.CONFLICT and has_empty_log:
                 self._loop.call_soon_threadsafe(self._receiver.on_log_forgotten, hello.from_id)
             text = f"{reason}\n".encode() if reason else b""
             connection.sendall(pack_response(status, text, "text/plain; charset=utf-8", membership.cluster_id))

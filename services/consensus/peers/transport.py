@@ -42,6 +42,7 @@ URGENT_BUFFER_BYTES_MAX: Final = 1024 * 1024
 BULK_BUFFER_BYTES_MAX: Final = 64 * 1024 * 1024  # far above Raft's window; for forwarded proposals
 RETRY_S: Final = 0.1
 RETRY_S_MAX: Final = 1.0
+ABSENT_RETRY_S: Final = 0.2  # while no process answers at the address; a member that starts alone waits for this
 COMPLAINTS_MAX: Final = 16  # more than there are different errors
 
 _BULKY = (Append, Forward, Call, CallReply)
@@ -59,6 +60,15 @@ class Receiver(Protocol):
 
     def on_log_forgotten(self, witness: int) -> None:
         """The log is empty, and member `witness` knows that this member was started before."""
+
+    def has_leader_besides(self, member_id: int) -> bool:
+        """True if this member votes, and knows a leader that is not `member_id`."""
+
+    def other_history_in(self, hello: Hello) -> str:
+        """The proof in a hello that this member has begun a second history; empty if there is none. For any thread."""
+
+    def on_other_history(self, evidence: str) -> None:
+        """This member has begun a second history."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,7 +248,9 @@ class Peers:
         link.timer = None
         settings = self._settings
         ids = self.membership.cluster_id, settings.member_id, peer.id
-        hello = Hello(link.kind, *ids, self._receiver().has_empty_log, self.knows_as_started(peer.id))
+        receiver = self._receiver()
+        facts = receiver.has_empty_log, self.knows_as_started(peer.id)
+        hello = Hello(link.kind, *ids, *facts, has_other_leader=receiver.has_leader_besides(peer.id))
         url = peer.urls[peer.next_url % len(peer.urls)]
         arguments = (peer, link, url, hello)
         system.threads.Thread(target=self._dial_in_thread, args=arguments, name="dial", daemon=True).start()
@@ -269,6 +281,8 @@ class Peers:
             self._receiver().on_log_forgotten(peer.id)
         self._complain(peer, url, explain(outcome))
         peer.next_url += 1
+        if isinstance(outcome, ConnectionError | BadRequest):
+            link.retry_s = min(link.retry_s, ABSENT_RETRY_S)
         self._retry(peer, link)
 
     def _complain(self, peer: Peer, url: str, reason: str) -> None:

@@ -49,6 +49,7 @@ class Start:
     meta: Meta
     meta_files: MetaFiles
     is_new: bool
+    begins_history: bool = False  # this start founds, first uses restored data, or removes all other members
 
 
 class AlreadyBootstrapped(OperatorError):
@@ -63,7 +64,7 @@ def start(
     patience: Patience = Patience(),  # noqa: B008 - it is frozen
 ) -> Start:
     """Open or create the log. With `hooks` a damaged log is healed. OperatorError with one sentence if this is
-    impossible.
+    impossible, or if `--force-new-cluster` would act on the empty log that a healing begins with.
     """
     directory = config.wal_path
     try:
@@ -78,6 +79,11 @@ def start(
         damage = DamagedLog(str(directory), 0, "all segments are missing")
     if hooks is None:
         raise OperatorError(str(damage))
+    if config.force_new_cluster:
+        raise OperatorError(
+            f"{damage}, so --force-new-cluster has no data to continue with: drop the flag, and this member recovers "
+            f"from the others; if none is left, {RESTORE_BACKUP}"
+        )
     lost_log.heal(config, damage, hooks, segment_bytes)
     return _begin(config, fetch, segment_bytes, patience)
 
@@ -101,7 +107,7 @@ def _begin(config: Config, fetch: FetchMembers, segment_bytes: int, patience: Pa
     except OSError as error:
         raise OperatorError(f"cannot write to data directory {directory}: {error.strerror}") from error
     log.info("started a new member", member_id=f"{meta.member_id:x}", cluster_id=f"{meta.membership.cluster_id:x}")
-    return Start(wal, meta, files, is_new=True)
+    return Start(wal, meta, files, is_new=True, begins_history=not is_joining)
 
 
 def prepare_directory(path: Path) -> None:
@@ -158,7 +164,7 @@ def restart(config: Config, segment_bytes: int) -> Start:
         commit_index=wal.hard_state.commit,
         last_index=wal.last_index,
     )
-    return Start(wal, meta, files, is_new=False)
+    return Start(wal, meta, files, is_new=False, begins_history=is_unused)
 
 
 # --- founding ---

@@ -2,14 +2,11 @@
 
 `--force-new-cluster`: a member that lost all others for good continues alone, with its ids and all its data.
 An additional entry makes it the only voter. The whole log counts as committed then: the commit index of the lost
-members is unknown, and an acknowledged entry must not be dropped.
+members is unknown, and an acknowledged entry must not be dropped. `opening` decides whether the flag acts.
 
 The other members may still be running and continue their own history. The same index and term must never name different
 entries in the two histories, or a database moved from one to the other would be accepted (`loop/storage_stream.py`).
 The new history therefore begins many terms later.
-
-The flag acts once. A start with the flag leaves a mark, and a start without it removes the mark. A marked member that
-has other members again ignores the flag, which was then left in a unit file, or is seen by a restarted process.
 
 The log of a restored member begins after index `len(members)` of term 1, as etcd's does after the entries that add the
 members. The log alone is therefore not enough for other members: a member that starts without the restored data
@@ -18,21 +15,20 @@ receives a snapshot.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from quorate.consensus.log.segments import DIRECTORY_MODE, DirectoryInUse, write_durably
-from quorate.consensus.log.wal import SEGMENT_BYTES, NoSpace, Wal
+from quorate.consensus.log.segments import DIRECTORY_MODE
+from quorate.consensus.log.wal import SEGMENT_BYTES, Wal
 from quorate.consensus.log.wal_format import DamagedLog
+from quorate.consensus.loop import rivals
 from quorate.consensus.members.membership import Membership, Meta, known_membership
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.consensus.start.bootstrap import KEPT_KINDS, Start, check_names_and_urls, founders
 from quorate.node import logs
-from quorate.node.disk.directories import sync_directory
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.advice import RESTORE_BACKUP
 from quorate.node.settings.config import Config
@@ -40,7 +36,6 @@ from quorate.node.settings.config import Config
 log = logs.named("bootstrap")
 FIRST_TERM: Final = 1
 TERMS_APART_MAX: Final = 1 << 20  # bounds the gap between the two histories
-FORCED: Final = "forced"  # in the member's directory: the last start had --force-new-cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,35 +60,6 @@ def inspect(directory: Path) -> Survivor:
         wal.abandon()
 
 
-def without_spent_flag(config: Config) -> Config:
-    """The settings without `--force-new-cluster` if the last start had it too and the member is not alone."""
-    if not (config.force_new_cluster and (config.member_path / FORCED).exists() and Wal.exists(config.wal_path)):
-        return config
-    with suppress(DamagedLog, DirectoryInUse, NoSpace, OSError):  # the start reports these, or heals the log
-        if len(inspect(config.wal_path).membership.members) == 1:
-            return config
-    log.warn(
-        "ignoring --force-new-cluster: it was set at the last start too, and would remove the members added since; "
-        "drop the flag. To continue alone again, stop this member and run `quorateutl recover`"
-    )
-    return replace(config, force_new_cluster=False)
-
-
-def record_flag(config: Config) -> None:
-    """Record whether this start has `--force-new-cluster`; durable on return, unless a warning is logged."""
-    mark = config.member_path / FORCED
-    if mark.exists() == config.force_new_cluster:
-        return
-    try:
-        if config.force_new_cluster:
-            write_durably(mark, b"")
-        else:
-            mark.unlink()
-            sync_directory(mark.parent)
-    except OSError as error:
-        log.warn("cannot record the use of --force-new-cluster; drop the flag before adding members", error=str(error))
-
-
 def force_new_cluster(start: Start, terms: int) -> None:
     """Append this entry with a term that is `terms` higher; durable on return. Does nothing if the member is alone
     already.
@@ -106,6 +72,7 @@ def force_new_cluster(start: Start, terms: int) -> None:
             f"member {own:x} was removed from its cluster; add it again on an empty data directory, or, if no member "
             f"is left, {RESTORE_BACKUP}"
         )
+    rivals.remove_mark(wal.directory)
     alone = ConfState(voters=(own,))
     if membership.conf == alone and wal.hard_state.commit == index:
         return
@@ -113,6 +80,7 @@ def force_new_cluster(start: Start, terms: int) -> None:
     entry = Entry(index + 1, term, EntryKind.CONF, encode(alone))
     wal.append([entry], HardState(term, own, index + 1))
     wal.recovered.append(entry)
+    start.begins_history |= len(membership.members) > 1
     for member in membership.ordered():
         if member.id != own:
             log.warn("forcing removal of member", member_id=f"{member.id:x}", name=member.name)

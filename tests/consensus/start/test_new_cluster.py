@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,9 +9,8 @@ import pytest
 from quorate.consensus.members.membership import known_membership
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
-from quorate.consensus.start.new_cluster import force_new_cluster, record_flag, without_spent_flag
+from quorate.consensus.start.new_cluster import force_new_cluster
 from quorate.node.process.lifecycle import OperatorError
-from quorate.node.settings.config import Config
 from quorate.wire import limits
 from tests.consensus.start.starts import begin
 
@@ -46,19 +44,6 @@ def test_a_removed_member_cannot_continue_alone(tmp_path: Path) -> None:
     with pytest.raises(OperatorError, match="was removed from its cluster"):
         force_new_cluster(start, 7)
     start.wal.close()
-
-
-@pytest.mark.parametrize("is_alone", [False, True])
-@pytest.mark.parametrize("earlier", [(), (False,), (True,), (True, True), (True, False), (False, True)])
-def test_the_flag_is_spent_if_the_last_start_had_it(tmp_path: Path, earlier: tuple[bool, ...], is_alone: bool) -> None:
-    start = begin(tmp_path)
-    if is_alone:
-        force_new_cluster(start, 7)
-    start.wal.close()
-    config = Config(data_dir=str(tmp_path / "data"), force_new_cluster=True)
-    for had_flag in earlier:
-        record_flag(replace(config, force_new_cluster=had_flag))
-    assert (is_alone or earlier[-1:] != (True,)) == without_spent_flag(config).force_new_cluster
 
 
 def test_a_member_that_continues_alone_keeps_the_limits(tmp_path: Path) -> None:
