@@ -487,7 +487,8 @@ def test_a_zero_sector_with_a_single_expected_bit_is_a_torn_write(tmp_path: Path
     crash(wal)
     (path,) = segment_paths(tmp_path)
     data = bytearray(path.read_bytes())
-    place = data.rindex(bytes(4000) + b"\1") + 4000  # the first match can be a random number in a header
+    place = data.index(value[96:])  # the whole pattern, because a random number beside zeros can look like a part
+    place += 4000
     data[place] = 0
     path.write_bytes(data)
     if is_rot:
