@@ -47,9 +47,9 @@ class Survivor:
     position: tuple[int, int]  # term and index of the last entry; the greater log is newer (Raft paper, 5.4.1)
 
 
-def inspect(directory: Path) -> Survivor:
+def inspect(directory: Path, segment_bytes: int = SEGMENT_BYTES) -> Survivor:
     """Read a log that no process uses. Drops an incomplete last write, as a start does. Raises DamagedLog."""
-    wal = Wal.recover(directory, SEGMENT_BYTES, keep_kinds=KEPT_KINDS)
+    wal = Wal.recover(directory, segment_bytes, keep_kinds=KEPT_KINDS)
     try:
         meta = MetaFiles(directory).read()
         if meta is None:

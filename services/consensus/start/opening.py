@@ -46,7 +46,7 @@ def open_log(
 ) -> Start:
     """As `bootstrap.start`. A member that continues alone skips `terms` terms."""
     rivals.check_mark(config.wal_path)
-    survivor = _survivor(config) if config.force_new_cluster else None
+    survivor = _survivor(config, segment_bytes) if config.force_new_cluster else None
     in_force = replace(config, force_new_cluster=False) if _is_spent(config, survivor) else config
     if in_force.force_new_cluster:
         _refuse_while_healing(config)
@@ -59,9 +59,9 @@ def open_log(
     return start
 
 
-def _survivor(config: Config) -> Survivor | None:
+def _survivor(config: Config, segment_bytes: int) -> Survivor | None:
     with suppress(DamagedLog, DirectoryInUse, NoSpace, OSError):  # the start reports these
-        return inspect(config.wal_path) if Wal.exists(config.wal_path) else None
+        return inspect(config.wal_path, segment_bytes) if Wal.exists(config.wal_path) else None
     return None
 
 

@@ -15,6 +15,7 @@ from quorate.ctl import quoratectl
 from quorate.proto import rpc_pb2 as rpc
 from quorate.testing.members import marked
 from quorate.testing.ports import HOST, free_port
+from tests.cluster.writing import writing
 
 
 def joiner(cluster: Cluster, url: str) -> Node:
@@ -57,6 +58,8 @@ def test_a_second_voter_that_nobody_reaches_is_not_needed_for_a_majority() -> No
         members.add(first, node.peer_url, learner=False)
         node.start()
         node.wait_ready()
+        with writing(cluster) as writer:  # for several ticks, at each of which the leader may give the vote
+            writer.wait_for(300)
         node.kill()
         first.wait_ready(10)
 

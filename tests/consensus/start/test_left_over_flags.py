@@ -6,6 +6,7 @@ m1 belongs to a cluster of three. It starts again, and m2 and m3 dial it.
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -21,8 +22,10 @@ from quorate.client.errors import UNAVAILABLE, EtcdError
 from quorate.consensus.cluster.calls import as_proto
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.segments import segment_paths
+from quorate.consensus.log.wal import Wal
 from quorate.consensus.loop import rivals
 from quorate.consensus.members.membership import Member, Membership, known_membership, pack_attributes, pack_newcomer
+from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.peers.handshake import URGENT, Hello, check_hello
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
@@ -87,7 +90,10 @@ class World:
 
     def prepare(self, disk: str, config: Config) -> None:
         if disk == "restored":
-            new_cluster.write_log(config.wal_path, new_cluster.beginning(replace(config, initial_cluster_state="new")))
+            meta = new_cluster.beginning(replace(config, initial_cluster_state="new"))
+            config.wal_path.mkdir(parents=True)
+            MetaFiles(config.wal_path).write(meta)
+            Wal.create(config.wal_path, meta.membership.cluster_id, meta.member_id, SEGMENT_BYTES).close()
         elif disk != "empty":
             entries = self.log[:1] if disk == "old copy" else self.log
             start = bootstrap.start(self.own, nobody, SEGMENT_BYTES)
@@ -173,6 +179,8 @@ class World:
 def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("SILENCE_S", "PAUSE_S", "PATIENCE_S"):
         monkeypatch.setattr(joining, name, 0)
+    for name in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, name, lambda _descriptor: None)
 
 
 @pytest.mark.parametrize(("origin", "disk", "peers"), list(product(ORIGINS, DISKS, PEERS)))
