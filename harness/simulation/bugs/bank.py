@@ -326,7 +326,7 @@ BUGS: Final[tuple[Bug, ...]] = (
     Bug(
         rights.a_caller_keeps_its_first_rights,
         "etcd #14571's class",
-        2,
+        9,
         LATE,
         nodes=3,
         users="jwt",
