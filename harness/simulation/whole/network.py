@@ -10,7 +10,7 @@ from http import HTTPStatus
 
 from harness.simulation.whole.config import peer_url
 from harness.simulation.whole.node import SimNode
-from harness.simulation.whole.system.world import MS, SECOND, Process, World, below
+from harness.simulation.whole.system.world import MS, SECOND, Process, Violation, World, below
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import handshake
 from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
@@ -90,6 +90,10 @@ class SimNetwork:
             self.lost += 1
             return
         driver = receiver.consensus.driver
+        if driver is not None and len(driver.core.conf_state.voters) == 1:
+            hello = handshake.Hello(handshake.URGENT, receiver.cluster_id, message.from_id, message.to_id, False, True)
+            if evidence := driver.other_history_in(hello):
+                raise Violation(f"{receiver.name} takes the only history for a second one: {evidence}")
         if driver is not None and message.from_id in driver.membership.removed:
             self.by_id[message.from_id].consensus.reject(message.from_id)  # like the handshake of a real connection
         elif not (_is_exposed(sender := self.by_id[message.from_id], receiver) or _is_exposed(receiver, sender)):
@@ -174,6 +178,9 @@ class NodeNetwork:
         if self._network.is_cut(self._node.number, other.number):
             return None
         return self._node.clock.read() - 60.0 if number != self._node.member_id else None
+
+    def has_reached(self, number: int) -> bool:
+        return self.active_since(number) is not None
 
     def level_of(self, number: int) -> int | None:
         return None if self.active_since(number) is None else self._network.by_id[number].level

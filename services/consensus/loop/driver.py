@@ -18,6 +18,7 @@ from typing import Final, Protocol
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.space import LogSpace
 from quorate.consensus.log.wal import ENTRY_BYTES
+from quorate.consensus.loop import rivals
 from quorate.consensus.loop.delays import CommitNews, ReadQuorum
 from quorate.consensus.loop.intake import Intake
 from quorate.consensus.loop.proposals import Proposals
@@ -27,14 +28,15 @@ from quorate.consensus.loop.retention import Retention
 from quorate.consensus.loop.role_reports import RoleReports
 from quorate.consensus.loop.snapshots import SnapshotSender
 from quorate.consensus.loop.storage_stream import Disk, StorageStream
-from quorate.consensus.members.membership import KnownMembers, Membership
+from quorate.consensus.members.membership import KnownMembers, Membership, known_membership
 from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage, PeerMessage
+from quorate.consensus.peers.handshake import Hello
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire import errors, levels, system
-from quorate.wire.messages import APPLIED, SNAPSHOT_POSITION, Kind, Part
+from quorate.wire.messages import APPLIED, PROMPT_S, SNAPSHOT_POSITION, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint
 
 FRAMES_MAX: Final = 64  # received in one turn
@@ -117,12 +119,16 @@ class Driver:
         self._endpoint = endpoint
         self._observer = observer
         self._hard_state = wal.hard_state
+        in_log = known_membership(members.current, wal.recovered, wal.last_index)
+        self._rivals = rivals.Rivals(self.member_id, in_log, disk.begins_history)
         self._peer_inbox: list[PeerMessage] = []
         self._arriving = members.current  # of the last snapshot that the core received
         self._turn_due = False
         self._flush_due = False
         self._next_tick = loop.time() + times.tick_s
         self._sure_at = system.clock.monotonic() + STORAGE_S_MAX
+        self._received_at = system.clock.monotonic()  # the start of the last turn
+        self._backlog_until = 0.0  # chunks that are read until then may have waited through a stall
         self._next_read_index_at = 0.0  # when to ask the quorum again about a database that is ahead of the log
 
     # --- life ---
@@ -143,9 +149,16 @@ class Driver:
         self.core.stand_back(self.intake.is_unsure)
         self._loop.add_reader(endpoint.fileno(), self.turn)
         self._loop.call_at(self._next_tick, self._tick)
-        if hasten and self.core.conf_state.voters == (self.member_id,) and not self.core.conf_state.is_joint:
-            self.core.campaign()
+        if hasten:
+            self.hasten()
         self.schedule()
+
+    def hasten(self) -> None:
+        """Let a sole voter elect itself now, instead of after an election timeout."""
+        conf = self.core.conf_state
+        if conf.voters == (self.member_id,) and not conf.is_joint and self.core.role is not RaftRole.LEADER:
+            self.core.campaign()
+            self.schedule()
 
     def stop(self) -> None:
         """Stop processing turns."""
@@ -176,6 +189,21 @@ class Driver:
         loss = f"it is empty, and member {witness:x} knows that this member was started before"
         self._fail(loss_mark.leave_mark(self.wal.directory, loss))
 
+    def has_leader_besides(self, member_id: int) -> bool:
+        """True if this member votes, and knows a leader that is not `member_id`. A learner never forgets a leader."""
+        return self.core.leader_id not in (NOBODY, member_id) and self.core.conf_state.is_voter(self.member_id)
+
+    def other_history_in(self, hello: Hello) -> str:
+        """The proof in a hello that this member has begun a second history; empty if there is none."""
+        return self._rivals.evidence(hello, self.core.conf_state)
+
+    def on_other_history(self, evidence: str) -> None:
+        """End the node, and mark the log so that it does not serve again."""
+        try:
+            self._fail(rivals.leave_mark(self.wal.directory, evidence))
+        except OSError as error:
+            self._fail(error)
+
     def _fail(self, error: BaseException) -> None:
         if not self.failure.done():
             if isinstance(error, OSError):
@@ -205,12 +233,13 @@ class Driver:
         connections = stream.connections
         batches = self._endpoint.receive(FRAMES_MAX)
         is_late = stream.connections != connections  # storage restarted meanwhile: its messages are old
+        add_of_worker = self.proposals.add_delayed if self._reads_backlog(now) else self.proposals.add
         for channel, arrived in batches:
             for kind, body in arrived:
                 if self.divergence.finding and kind in (Kind.PROPOSE, Kind.READ):
                     self.proposals.refuse(channel, body, errors.CORRUPT)
                 elif kind == Kind.PROPOSE:
-                    add = self.proposals.add_of_storage if channel is stream.channel else self.proposals.add
+                    add = self.proposals.add_of_storage if channel is stream.channel else add_of_worker
                     add(channel, body, now)
                 elif kind == Kind.READ:
                     self.reads.add(channel, body, now)
@@ -224,6 +253,19 @@ class Driver:
             process = self.intake.process
             for message in inbox:
                 process(message)
+
+    def _reads_backlog(self, now: float) -> bool:
+        """Whether the input of the turn that began at `now` may have waited in its socket while this process stalled.
+
+        Each tick makes a turn, so a longer gap is a stall. Its backlog may take several turns.
+        """
+        read_at = system.clock.monotonic()
+        has_stalled = read_at - self._received_at > self.times.tick_s + PROMPT_S
+        self._received_at = now
+        is_backlog = has_stalled or now < self._backlog_until
+        if has_stalled or (is_backlog and self._endpoint.has_more):
+            self._backlog_until = read_at + PROMPT_S
+        return is_backlog
 
     def _work(self, now: float) -> None:
         core = self.core
@@ -410,7 +452,9 @@ class Driver:
         self._reach_members()
 
     def _reach_members(self) -> None:
-        self.network.update(self.members.to_reach(self.core.conf_state.members()))
+        membership = self.members.to_reach(self.core.conf_state.members())
+        self._rivals.note(membership)
+        self.network.update(membership)
 
     # --- time ---
 

@@ -28,6 +28,8 @@ ID_LARGEST: Final = (1 << 64) - 1
 MEMBERSHIP_INDEX: Final = "X-Quorate-Membership-Index"  # with /members: the log index of the list
 EMPTY_LOG: Final = "X-Quorate-Empty-Log"  # EMPTY_LOG and KNOWS_RECEIVER: older members neither send nor read them
 KNOWS_RECEIVER: Final = "X-Quorate-Knows-Receiver"
+OTHER_LEADER: Final = "X-Quorate-Other-Leader"  # OTHER_LEADER and REACHED: versions up to 0.3.0 do not know them
+REACHED: Final = "X-Quorate-Reached"  # with /members: the members that answer the sender at their peer URLs
 LEVEL: Final = "X-Quorate-Level"  # of the features that the sender knows (wire.levels); version 0.1.0 says none
 REMOVED_TEXT: Final = "the member has been permanently removed from the cluster"
 
@@ -47,6 +49,7 @@ class Hello:
     has_empty_log: bool = False  # the sender founds the cluster and has no entry yet
     knows_receiver: bool = False  # the sender knows that the receiver was started before
     level: int = levels.KNOWN  # of the features that the sender knows
+    has_other_leader: bool = False  # the sender votes, and knows a leader that is not the receiver
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +74,7 @@ def pack_hello(hello: Hello, host: str) -> bytes:
         f"X-Server-Version: {ETCD_VERSION}",
         *[f"{EMPTY_LOG}: true"] * hello.has_empty_log,
         *[f"{KNOWS_RECEIVER}: true"] * hello.knows_receiver,
+        *[f"{OTHER_LEADER}: true"] * hello.has_other_leader,
         f"{LEVEL}: {hello.level}",
         "",
         "",
@@ -110,7 +114,9 @@ def parse_hello(request: Request) -> Hello | None:
         raise BadRequest("a stream that members do not have")
     cluster_id, from_id, to_id = ids
     has_empty_log, knows_receiver = (name.lower() in request.headers for name in (EMPTY_LOG, KNOWS_RECEIVER))
-    return Hello(kind, cluster_id, from_id, to_id, has_empty_log, knows_receiver, level)
+    return Hello(
+        kind, cluster_id, from_id, to_id, has_empty_log, knows_receiver, level, OTHER_LEADER.lower() in request.headers
+    )
 
 
 def has_forgotten(has_empty_log: bool, is_known: bool) -> bool:
@@ -169,10 +175,13 @@ def parse_status(head: bytes) -> HTTPStatus:
         raise BadRequest("not an HTTP response") from error
 
 
-def answer(request: Request, membership: Membership, has_leader: bool, seen_index: int) -> bytes:
+def answer(
+    request: Request, membership: Membership, has_leader: bool, seen_index: int, reached: Iterable[int] = ()
+) -> bytes:
     """Answer a plain HTTP client on the peer port.
 
     `membership` is at least as new as `seen_index`, which is 0 if this member cannot tell whether it is up to date.
+    `reached` are the members that this one has dialled.
     """
     cluster = membership.cluster_id
     if request.path == "/downgrade/enabled" and request.method == "GET":
@@ -185,7 +194,7 @@ def answer(request: Request, membership: Membership, has_leader: bool, seen_inde
     headers: list[str] = []
     if request.path == "/members":
         content: object = [member.as_json() for member in membership.ordered()]
-        headers += [f"{MEMBERSHIP_INDEX}: {seen_index}"]
+        headers += [f"{MEMBERSHIP_INDEX}: {seen_index}", f"{REACHED}: {' '.join(f'{one:x}' for one in reached)}"]
     elif request.path == "/version":
         version = membership.cluster_version
         content = {"etcdserver": ETCD_VERSION, "etcdcluster": version or "not_decided", "storage": version or "unknown"}
