@@ -219,10 +219,9 @@ def undo(settings: Settings, words: tuple[str, ...], to: str, prefix: bool, dry_
         wanted["previewed"] = preview["revision"]
     answer = rest.request("POST", "/undo", wanted)
     rows = [[str(answer["restored"]), str(len(answer["left_out"])), str(answer["revision"])]]
-    if settings.write_out == "simple":
-        line("{} restored, {} left out, at revision {}.".format(*rows[0]))
-    else:
-        show(settings, answer, ["restored", "left out", "revision"], rows)
+    show(settings, answer, ["restored", "left out", "revision"], rows)
+    if settings.write_out == "simple" and not sys.stdout.isatty():  # the row has no headings there
+        print("{} restored, {} left out, at revision {}.".format(*rows[0]), file=sys.stderr)
 
 
 def _effects(preview: Answer, deleted: int) -> str:

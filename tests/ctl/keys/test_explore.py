@@ -45,7 +45,7 @@ def test_a_change_is_found_and_undone(ctl: Ctl) -> None:
     revision = str(versions[0]["revision"])
     assert ctl("diff", str(versions[1]["revision"]), revision, "--values").split() == ["~", "app/a", "good", "bad"]
     assert ctl("undo", revision, "--dry-run").split() == ["~", "app/a", "bad", "good"]
-    assert ctl("undo", revision).startswith("1 restored, 0 left out, at revision ")
+    assert ctl("undo", revision).split()[:2] == ["1", "0"]
     assert ctl("get", "app/a", "--print-value-only") == "good\n"
     assert "changed since by somebody else: app/a" in ctl("undo", revision, status=1)
     assert ctl("undo", "--to", revision, "--prefix", "app/").split()[0] == "1"
@@ -83,7 +83,7 @@ def test_on_a_terminal_undo_asks_and_deletes_only_what_it_showed(
         monkeypatch.setattr(sys, "stdin", Terminal())
         monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
         printed = ctl("undo", "--to", str(revision - 1), "--prefix", key[:-1], status=status)
-        assert ("Keys to delete: 1." if status else "1 restored, 0 left out") in printed
+        assert ("Keys to delete: 1." if status else "RESTORED  LEFT OUT  REVISION") in printed
         assert (client.value(key) or b"") == left.encode()
 
 
