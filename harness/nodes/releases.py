@@ -14,9 +14,9 @@ from typing import Final
 from harness.nodes import servers
 from harness.nodes.servers import ROOT, NotInstalledError, Product
 
-COMMITS: Final = {"0.1.0": "506c74f", "0.2.0": "0927024"}  # by version
+COMMITS: Final = {"0.1.0": "506c74f", "0.2.0": "0927024", "0.3.0": "faf61f0f"}  # by version
 ALL: Final = tuple(COMMITS)
-FIRST, SECOND = ALL[:2]
+FIRST, SECOND, THIRD = ALL[:3]
 PLACE: Final = ROOT / "build" / "releases"
 
 

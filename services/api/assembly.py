@@ -258,7 +258,7 @@ def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) 
         if config.backup_to:
             from quorate.api import backups
 
-            text += backups.metrics(config.run_path, time.time())
+            text += backups.metrics(config.run_path)
         return text
 
     return scrape

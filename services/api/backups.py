@@ -31,11 +31,11 @@ def serve_confirmations(run_path: Path, node: NodeView) -> None:
     _servers.append(asyncio.ensure_future(asyncio.start_unix_server(answer, run_path / MEMBER_SOCKET)))
 
 
-def metrics(run_path: Path, now: float) -> str:
+def metrics(run_path: Path) -> str:
     """The state of the backup as Prometheus text. The age grows also while the backup process is silent."""
     state = State.load(run_path)
     gauges = (
-        ("age_seconds", "Seconds of changes that the backup may lack.", round(state.age_s(run_path, now), 1)),
+        ("age_seconds", "Seconds of changes that the backup may lack.", round(state.age_s(run_path), 1)),
         ("revision", "The newest revision that can be restored.", state.revision),
         ("shipping", "1 if this member writes the backup.", int(state.is_shipping)),
         ("verified_timestamp_seconds", "Unix time of the last verification.", int(state.verified_at)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from concurrent.futures import wait
-from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from random import Random
 from threading import Event
@@ -14,14 +14,12 @@ import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imp
 from quorate.backup import api_link, catalog
 from quorate.backup.archive import Archive, full_name
 from quorate.backup.jobs import in_background
+from quorate.backup.shipping.observer import CONFIRM_S, Observer
 from quorate.backup.shipping.shipper import Refused, Shipper, Surroundings
-from quorate.backup.shipping.sightings import Sightings
 from quorate.backup.shipping.verifier import Verifier
 from quorate.node.backup_state import State
-from quorate.node.places import SIGHTINGS_FILE
 from quorate.node.process import board, lifecycle
 from quorate.node.settings.config import Config
-from quorate.storage.backup.changes import Source, Unreadable
 from quorate.storage.backup.sender import NICENESS
 from quorate.wire import system
 
@@ -41,14 +39,8 @@ def main(config: Config) -> None:
     except ValueError as error:  # the key file has changed since the node's start
         State(problem=str(error)).save(config.run_path)
         raise lifecycle.StartAgain(str(error)) from error
-    confirm = partial(api_link.confirm, config.run_path)
-    while (confirmed := confirm()) is None:  # until then, the database may be one that storage is about to reject
-        board.beat()
-        if stop.wait(TURN_S):
-            return
-    sightings = Sightings(config.run_path / SIGHTINGS_FILE)
-    around = Surroundings(confirmed[0].header.cluster_id, confirm, Random())  # noqa: S311 - no secret
-    shipper = Shipper(config, archive, sightings, around)
+    around = Surroundings(partial(api_link.confirm, config.run_path), Random())  # noqa: S311 - no secret
+    shipper = Shipper(config, archive, around)
     verifier = Verifier(config, archive, shipper)
     commands: api_link.Commands = {
         "list": partial(listed, archive),
@@ -56,21 +48,25 @@ def main(config: Config) -> None:
         "verify": verifier.verify,
     }
     shipping = in_background(partial(ship, shipper, stop))
+    confirming = in_background(partial(confirm, shipper.observer, stop))
     serving = in_background(partial(api_link.serve, config.run_path, commands))
-    source, saved = Source(config.database_path), ""
+    saved = State()
     while not stop.wait(TURN_S):
         board.beat()
-        with suppress(Unreadable):  # the shipper reports it
-            revision = source.marks().revision
-            sightings.note(int(system.clock.time() * 1000), revision)
-        if saved != (saved := repr(shipper.state)):
-            shipper.state.save(config.run_path)
+        if (state := replace(shipper.report())).differs_from(saved):
+            state.save(config.run_path)
+            saved = state
         verifier.maybe_start()
-        for job in (shipping, serving):
+        for job in (shipping, confirming, serving):
             if job.done():
                 job.result()
-    source.close()
+    shipper.observer.close()
     wait([shipping], FINISH_S)
+
+
+def confirm(observer: Observer, stop: Event) -> None:
+    while not stop.wait(TURN_S if observer.confirm() is None else CONFIRM_S):
+        pass
 
 
 def ship(shipper: Shipper, stop: Event) -> None:

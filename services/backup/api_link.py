@@ -25,7 +25,7 @@ Commands = Mapping[str, Callable[[], dict[str, Any]]]
 
 
 def confirm(run_path: Path) -> tuple[rpc_pb2.StatusResponse, rpc_pb2.MemberListResponse] | None:
-    """Implements `kinship.Confirm`; `api/backups.py` answers."""
+    """Implements `observer.Confirm`; `api/backups.py` answers."""
     with suppress(OSError, ValueError), system.sockets.socket(system.sockets.AF_UNIX) as link:
         link.settimeout(CONFIRM_S)
         link.connect(str(run_path / MEMBER_SOCKET))

@@ -45,6 +45,10 @@ class Locked(BadFile):
     """The key of an encrypted file is missing."""
 
 
+class BrokenChain(Exception):
+    """The piece that a writer stored last is no longer at the target."""
+
+
 class Base(NamedTuple):
     """The nearest full backup that leads to a piece."""
 
@@ -58,6 +62,15 @@ class Verdict(NamedTuple):
 
     time_ms: int = 0
     problem: str = ""  # empty if it passed
+    elapsed_ms: int = 0  # of the history at that time
+
+
+def is_history(name: str) -> bool:
+    return bool(_HISTORY.fullmatch(name))
+
+
+def is_segment(name: str) -> bool:
+    return bool(_SEGMENT.fullmatch(name))
 
 
 def new_history(cluster_id: int) -> str:
@@ -87,6 +100,7 @@ class Archive:
     def __init__(self, target: Target, keys: Keys) -> None:
         self.target = target
         self.keys = keys
+        self._sealed: tuple[Header, bytes] | None = None  # the piece whose write has failed
 
     @classmethod
     def of(cls, config: Config) -> Archive:
@@ -126,9 +140,16 @@ class Archive:
         return self.read_piece(history, segment, number)[0]
 
     def write_piece(self, header: Header, body: bytes) -> None:
+        """A repeated call sends the same bytes, also with a key: a lock of the bucket refuses any others."""
+        if self._sealed is None or self._sealed[0] != header:
+            sealed = io.BytesIO()
+            self.keys.encrypt(io.BytesIO(pieces.pack(header, body)), sealed.write)
+            self._sealed = header, sealed.getvalue()
         if header.number == 0:
             self.target.create(f"{ROOT}/{header.history}/{header.segment}")
-        self.write(piece_name(header.history, header.segment, header.number), io.BytesIO(pieces.pack(header, body)))
+        with self.target.writing(piece_name(header.history, header.segment, header.number)) as write:
+            write(self._sealed[1])
+        self._sealed = None
 
     def read(self, name: str, write: Write) -> None:
         """Pass the plain content of a file to `write`."""
@@ -137,6 +158,8 @@ class Archive:
                 self.keys.decrypt(source, write)
         except FileNotFoundError:
             raise BadFile(name, "is missing") from None
+        except PermissionError as error:
+            raise BadFile(name, f"cannot be read: {error.strerror}") from None
         except WrongKey as error:
             raise Locked(name, str(error)) from None
         except Garbled as error:
@@ -149,7 +172,7 @@ class Archive:
     def full_file(self, name: str, scratch: Path) -> Path:
         """A full backup as a plain, checked file: the stored one itself if possible, else a copy at `scratch`."""
         if path := self.target.path(name):
-            with suppress(FileNotFoundError), path.open("rb") as stored:
+            with suppress(FileNotFoundError, PermissionError), path.open("rb") as stored:
                 if stored.read(len(MAGIC)) != MAGIC:
                     self.check_full(name)
                     return path
@@ -172,28 +195,63 @@ class Archive:
         if digest.digest() != tail:
             raise BadFile(name, "is damaged: its checksum is wrong")
 
+    def expect(self, header: Header) -> None:
+        """BrokenChain unless a piece is there."""
+        if not self._has_piece(header.history, header.segment, header.number):
+            raise BrokenChain(f"{piece_name(header.history, header.segment, header.number)} has disappeared")
+
     def head(self, history: str, known: Header | None = None) -> Header | None:
-        """The last piece of the newest segment; None if there is none. An earlier head saves listing its segment."""
+        """The last piece of the newest segment; None if there is none.
+
+        If an earlier head is `known` and its segment has grown, the result is the last piece of that segment: probing
+        for names is cheaper than listing them.
+        """
+        if known is not None and known.history == history:
+            number = known.number
+            while self._has_piece(history, known.segment, number + 1):
+                number += 1
+            if number > known.number:
+                return self.header(history, known.segment, number)
         for segment in reversed(self.segments(history)):
-            if known is not None and (known.history, known.segment) == (history, segment):
-                number = known.number
-                while self.target.size(piece_name(history, segment, number + 1)) is not None:
-                    number += 1
-                return known if number == known.number else self.header(history, segment, number)
+            if known is not None and known.segment == segment and self._has_piece(history, segment, known.number):
+                return known
             if numbers := self.numbers(history, segment):
                 return self.header(history, segment, numbers[-1])
         return None
 
-    def base(self, history: str, segment: str) -> Base | None:
-        """None if no full backup leads to the segment. Reads only the first piece of each segment on the way."""
-        depth = 0
-        with suppress(BadFile):
-            while segment:
-                header = self.header(history, segment, 0)
-                if (size_bytes := self.full_bytes(history, segment)) is not None:
-                    return Base(header, size_bytes, depth)
-                segment, depth = header.parent_segment if header.parent_segment < segment else "", depth + 1
+    def end(self, history: str) -> str:
+        """The `Header.name` of the head, or nothing. Reads no file."""
+        for segment in reversed(self.segments(history)):
+            if numbers := self.numbers(history, segment):
+                return pieces.name_of(history, segment, numbers[-1])
+        return ""
+
+    def base(self, head: Header) -> Base | None:
+        """None unless a full backup and all pieces from there to `head` are listed. Reads only each piece 0.
+
+        Locked if the way is encrypted and there is no key at all: plain text must not follow.
+        """
+        history, segment, number, depth = head.history, head.segment, head.number, 0
+        while segment and set(self.numbers(history, segment)).issuperset(range(number + 1)):
+            try:
+                first = self.header(history, segment, 0)
+            except BadFile as error:
+                if isinstance(error, Locked) and not self.keys.public:
+                    raise
+                break
+            if (size_bytes := self.full_bytes(history, segment)) is not None:
+                return Base(first, size_bytes, depth)
+            segment = first.parent_segment if first.parent_segment < segment else ""
+            number, depth = first.parent_number, depth + 1
         return None
+
+    def has_base(self, base: Base) -> bool:
+        """Whether a full backup and its piece 0 are still there."""
+        history, segment = base.header.history, base.header.segment
+        return self.full_bytes(history, segment) == base.size_bytes and self._has_piece(history, segment, 0)
+
+    def _has_piece(self, history: str, segment: str, number: int) -> bool:
+        return self.target.size(piece_name(history, segment, number)) is not None
 
     def delete_segment(self, history: str, segment: str) -> None:
         """Delete from the end, so that an interruption leaves a shorter segment."""
@@ -204,9 +262,10 @@ class Archive:
     def verdict(self, history: str) -> Verdict:
         """The result of the last verification by any member."""
         name = f"{ROOT}/{history}/{VERIFIED}"
-        with suppress(FileNotFoundError, ValueError, KeyError, TypeError), self.target.reading(name) as source:
+        unusable = FileNotFoundError, PermissionError, ValueError, KeyError, TypeError
+        with suppress(*unusable), self.target.reading(name) as source:
             found = json.loads(source.read())
-            return Verdict(int(found["time_ms"]), str(found["problem"]))
+            return Verdict(int(found["time_ms"]), str(found["problem"]), int(found.get("elapsed_ms", 0)))
         return Verdict()
 
     def note_verdict(self, history: str, verdict: Verdict) -> None:

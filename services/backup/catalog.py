@@ -67,23 +67,52 @@ class History:
             self._add(segment)
 
     def segment_for(self, point: Point) -> Segment | None:
-        """The segment to restore from. None for the newest state if newer pieces exist that cannot be restored."""
+        """The segment to restore from. None for the newest state if newer pieces exist that cannot be restored, and
+        for a time that is ambiguous.
+        """
         covering = [segment for segment in self.segments.values() if segment.covers(point)]
-        if point != Point() or not covering:
-            return covering[-1] if covering else None
+        if not covering or (point.time_ms is not None and self.is_ambiguous(point.time_ms)):
+            return None
+        if point.revision is not None:  # leases and users may change after the last revision of an earlier segment
+            return max(reversed(covering), key=lambda each: each.last.position.applied_index)
+        if point.time_ms is not None:
+            return covering[-1]
         newest = max(reversed(covering), key=lambda each: (each.last.position.revision, each.last.position[0]))
-        return None if any(name >= newest.first.segment for name in self._cut) else newest
+        needed = (name for name in self._cut if name >= newest.first.segment)
+        return newest if all(self._is_superseded(name, newest.last) for name in needed) else None
+
+    def is_ambiguous(self, time_ms: int) -> bool:
+        """Whether a clock was wrong at this time: two clocks showed it, or longer running ones contradict it."""
+        periods: dict[str, tuple[int, int]] = {}  # by clock, in the order of the changes
+        for segment in self.segments.values():
+            first, last = periods.get(segment.first.clock, (segment.first.time_ms, segment.last.time_ms))
+            periods[segment.first.clock] = min(first, segment.first.time_ms), max(last, segment.last.time_ms)
+        clocks = list(periods.values())
+        showing = [place for place, (first, last) in enumerate(clocks) if first <= time_ms <= last]
+        if len(showing) != 1:
+            return bool(showing)
+        (own,) = showing
+        against_ms = sum(last - first for first, last in clocks[:own] if first > time_ms)
+        against_ms += sum(last - first for first, last in clocks[own:] if last < time_ms)
+        return against_ms > clocks[own][1] - clocks[own][0]
+
+    def _is_superseded(self, segment: str, newest: Header) -> bool:
+        """Whether the last piece of a segment can be read, and has nothing beyond another piece."""
+        numbers = self._archive.numbers(self.name, segment)
+        last = self._header(segment, numbers[-1]) if numbers else None
+        return last is not None and last.position[:2] <= newest.position[:2]
 
     def obstacles(self) -> list[str]:
         """The faults, and the reasons why pieces cannot be restored although nothing is damaged."""
         return list(dict.fromkeys([*self.faults, *self._cut.values()]))
 
     def spans(self) -> list[tuple[Header, Header]]:
-        """The first and last state of each period without a gap."""
+        """The first and last state of each period without a gap and on one clock."""
         spans: dict[str, tuple[Header, Header]] = {}
         roots: dict[str, str] = {}
         for name, segment in self.segments.items():
-            root = roots[name] = roots[segment.first.parent_segment] if segment.parent else name
+            continues = segment.parent is not None and segment.parent.first.clock == segment.first.clock
+            root = roots[name] = roots[segment.first.parent_segment] if continues else name
             first, last = spans.get(root, (segment.first, segment.last))
             spans[root] = first, max(last, segment.last, key=lambda each: (each.position.revision, each.time_ms))
         return list(spans.values())
@@ -183,9 +212,9 @@ def lines(described: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def time_text(time_ms: int) -> str:
-    """RFC 3339 in UTC, with milliseconds unless they are zero."""
+    """RFC 3339 in UTC. The milliseconds keep `--at` from taking it for a whole second."""
     instant = datetime.fromtimestamp(time_ms // 1000, UTC)
-    return f"{instant:%Y-%m-%dT%H:%M:%S}{f'.{time_ms % 1000:03}' if time_ms % 1000 else ''}Z"
+    return f"{instant:%Y-%m-%dT%H:%M:%S}.{time_ms % 1000:03}Z"
 
 
 def state_of(header: Header) -> dict[str, Any]:

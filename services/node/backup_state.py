@@ -4,24 +4,34 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import Final
 
 from quorate.node.places import BACKUP_STATE_FILE, RENDERED_FILE
+from quorate.wire import system
+
+SAVED_S: Final = 1.0  # between two reports that differ only in their time
 
 
 @dataclass(slots=True)
 class State:
-    """The backup as one member knows it. Times are Unix seconds, 0 for never."""
+    """The backup as one member knows it."""
 
-    covered_at: float = 0.0  # all changes before this time can be restored
-    revision: int = 0  # the newest that can be restored
+    covered_at: float | None = None  # on the monotonic clock: all that the member had then can be restored
+    revision: int = 0  # the newest that can be restored; 0 for none
     history: str = ""
     shipper: str = ""  # name of the member that wrote the newest piece
     is_shipping: bool = False
+    public_key: str = ""  # with which this member would encrypt
     problem: str = ""  # why the last attempt failed
-    verified_at: float = 0.0
+    verified_at: float = 0.0  # Unix time; 0 for never
     verification_problem: str = ""
+    verification_obstacle: str = ""  # why the last verification could not run
+    retention_problem: str = ""  # why old backups were not deleted
+    has_lost_files: bool = False  # the history had disappeared from the target, and was begun again
+    abandoned_history: str = ""  # has this cluster's id, and data that the cluster began without
+    abandoned_revision: int = 0
 
     @classmethod
     def load(cls, run_path: Path) -> State:
@@ -36,8 +46,17 @@ class State:
             draft.write_text(json.dumps(asdict(self)))
             draft.replace(run_path / BACKUP_STATE_FILE)
 
-    def age_s(self, run_path: Path, now: float) -> float:
-        """Seconds of changes that the backup may lack; since the node's start if no backup is known."""
+    def differs_from(self, saved: State) -> bool:
+        """Whether this report is worth saving over another."""
+        is_later = abs((self.covered_at or 0.0) - (saved.covered_at or 0.0)) >= SAVED_S
+        return is_later or replace(self, covered_at=saved.covered_at) != saved
+
+    def age_s(self, run_path: Path) -> float:
+        """Seconds since the member first had a change that cannot be restored. Grows while the backup process is
+        silent, and counts from the node's start until its first report.
+        """
+        if self.covered_at is not None:
+            return max(0.0, system.clock.monotonic() - self.covered_at)
         with suppress(OSError):
-            return max(0.0, now - (self.covered_at or (run_path / RENDERED_FILE).stat().st_mtime))
-        return now
+            return abs(system.clock.time() - (run_path / RENDERED_FILE).stat().st_mtime)
+        return 0.0

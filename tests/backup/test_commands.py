@@ -12,12 +12,12 @@ from harness.programs import reference
 from quorate.api.http.rest import findings
 from quorate.backup.encryption import Keys
 from quorate.ctl import quorateutl
+from quorate.keyfiles import reading
 from quorate.node.backup_state import State
 from quorate.node.backups import Bucket, address_of, secret_keys
 from quorate.node.settings import flags, validation
 from quorate.node.settings.config import Config
-from tests.backup.test_files import key_file
-from tests.backup.world import content_of, write
+from tests.backup.world import content_of, key_file, write
 
 TWO = ("--name=a", "--initial-cluster=a=http://localhost:2380,b=http://localhost:2381")
 
@@ -38,7 +38,7 @@ def restore(world, *words, place=None):
 
 def test_the_flags_that_are_printed_give_the_other_members_the_same_state(world, node):
     first = restore(world, "--at=2023-11-14 23:13:22 +01:00", *TWO)
-    assert "restored revision 3 " in first.stdout
+    assert "restored revision 4 " in first.stdout
     database = Config(data_dir=str(world.directory / "new")).database_path
     expected = content_of(database)
     shutil.rmtree(world.directory / "new")
@@ -68,6 +68,8 @@ def test_a_refusal_is_a_sentence_and_creates_nothing(world, node):
         (None, ["--at=10m"], "does not have the state of"),
         (None, ["--revision=0"], "--revision"),
         (None, ["--revision=99"], "does not have revision 99"),
+        (None, ["--piece=../x/1"], "--piece needs HISTORY/SEGMENT/NUMBER"),
+        (None, [f"--piece={node.shipper.survey.head.name}9"], "cannot be restored with these flags"),
         (None, ["--history=nothing"], "there is no such history"),
         (None, ["--backup-key-file=/nonexistent"], "cannot read /nonexistent"),
         (None, ["--bump-revision=5"], "--mark-compacted required"),
@@ -95,12 +97,36 @@ def test_a_backup_without_its_key_does_not_look_empty(world, words):
     assert "name the key file with --backup-key-file" in result.stderr
 
 
+@pytest.mark.parametrize("name", ["keys.json", "keys.yaml"])
+def test_a_prefix_of_any_moment_is_exported_as_the_file_of_import(world, node, name):
+    for key in (b"app/a", b"app/\xff", b"app/gone", b"apq"):
+        node.member.put(key, b"good")
+    revision = node.member.delete(b"app/gone").header.revision
+    world.run(1)
+    node.member.put(b"app/a", b"bad")
+    world.run(3)
+    node.shipper.finish()
+    words = ["export", str(world.place), str(file := world.directory / name), "--prefix=app/", f"--revision={revision}"]
+    assert f"2 keys at revision {revision}" in CliRunner().invoke(quorateutl.main, words).stdout
+    for _ in reading.steps(found := reading.KeyFile(), file.read_text(), file.suffix):
+        pass
+    assert {b"app/a": b"good", b"app/\xff": b"good"} == {key: entry.value for key, entry in found.entries.items()}
+    assert (b"app/", revision, 0o600) == (found.prefix, found.revision, file.stat().st_mode & 0o777)
+
+
+def test_a_backup_file_is_exported_by_prefix_and_has_no_moments(world, node):
+    node.shipper.request_full()
+    world.run(1)
+    words = ["export", str(world.files("full.db")[-1]), str(world.directory / "keys.json"), "--prefix="]
+    assert "--at needs a continuous backup" in CliRunner().invoke(quorateutl.main, [*words, "--at=1m"]).stderr
+    assert "5 keys at revision 6" in CliRunner().invoke(quorateutl.main, words).stdout
+
+
 def test_a_directory_with_data_is_not_overwritten(world, node):
     assert 0 == restore(world).exit_code
     assert "not empty" in restore(world).stderr
 
 
-@pytest.mark.thorough
 def test_the_tools_of_age_and_etcd_read_a_full_backup(world):
     if shutil.which("age") is None or not reference.server():
         pytest.skip("needs age on PATH, and `make etcd`")
@@ -135,6 +161,8 @@ def test_addresses(text, address):
         ({"backup_to": "gs://bucket"}, "write a directory or s3://"),
         ({"backup_to": "/data/x/../backups", "data_dir": "/data"}, "lies in the data directory"),
         ({"backup_key_file": "key"}, "needs --backup-to"),
+        ({"restore_from_backup": True}, "--restore-from-backup needs --backup-to"),
+        ({"backup_to": "/x", "backup_interval": 0}, "between 100ms and 1h"),
         ({"backup_to": "/x", "backup_full_interval": 0}, "at least 1s"),
         ({"backup_to": "/x", "backup_retention": -1}, "--backup-retention cannot be negative"),
     ],
@@ -164,8 +192,8 @@ def test_a_file_without_a_key_is_refused_and_not_quoted(tmp_path, content):
 @pytest.mark.parametrize(
     ("state", "age_s", "kinds"),
     [
-        (State(covered_at=1), 10, []),
-        (State(covered_at=1), 31, ["backup-old"]),
+        (State(revision=1), 10, []),
+        (State(revision=1), 31, ["backup-old"]),
         (State(problem="full"), 1, ["backup-fails"]),
         (State(verification_problem="cut"), 31, ["backup-old", "backup-damaged"]),
     ],

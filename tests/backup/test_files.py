@@ -6,7 +6,6 @@ import re
 import shutil
 from dataclasses import replace
 
-import pyrage
 import pytest
 
 from quorate.backup.encryption import Garbled, Keys
@@ -17,7 +16,7 @@ from quorate.backup.shipping import retention
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes
 from quorate.wire.messages import Op
-from tests.backup.world import write
+from tests.backup.world import key_file, write
 
 DAMAGES = {
     "missing": lambda path: path.unlink(),
@@ -32,21 +31,13 @@ def flipped(content):
     return content[:middle] + bytes([content[middle] ^ 1]) + content[middle + 1 :]
 
 
-def key_file(directory, name="key", *others):
-    key = pyrage.x25519.Identity.generate()
-    (directory / name).write_text(f"# public key: {key.to_public()}\n{key}\n" + "".join(map(str, others)))
-    return directory / name
-
-
 def verified(world, node):
     (scratch := world.directory / "scratch").mkdir(exist_ok=True)
     return verification.verify(world.archive, node.state.history, node.config.database_path, scratch)
 
 
 @pytest.mark.parametrize("damage", DAMAGES)
-@pytest.mark.parametrize(
-    "is_encrypted", [False, pytest.param(True, marks=pytest.mark.thorough)], ids=["plain", "encrypted"]
-)
+@pytest.mark.parametrize("is_encrypted", [False, True], ids=["plain", "encrypted"])
 def test_each_damaged_file_is_named_and_what_is_offered_can_be_restored(world, damage, is_encrypted):
     if is_encrypted:
         world.keys = Keys(key_file(world.directory))

@@ -8,7 +8,7 @@ from harness import seeds
 from harness.random_log import RandomLog
 from quorate.backup.restore.choice import Unreachable
 from quorate.backup.restore.replay import UNKNOWN_TTL_S
-from quorate.backup.shipping import shipper, writer
+from quorate.backup.shipping import writer
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes, restoration
 from quorate.wire.messages import Op
@@ -119,7 +119,7 @@ def test_the_backup_of_an_idle_cluster_keeps_reaching_the_present(world):
     node = world.node("m1")
     world.run(5)
     written, idle_ms = len(world.files()), world.now_ms
-    world.run(shipper.IDLE_S)
+    world.run(10)
     assert written + 1 == len(world.files())
     assert node.content() == world.restored(time_ms=idle_ms)
-    assert world.clock.now - node.state.covered_at <= shipper.SURVEY_S
+    assert 0 == node.age_s

@@ -6,13 +6,13 @@ import shutil
 
 import pytest
 
-from quorate.backup import targets
+from quorate.backup import note, targets
 from quorate.backup.restore.choice import Unreachable
-from quorate.backup.shipping import kinship, shipper, sightings, writer
+from quorate.backup.shipping import shipper, sightings, writer
 from quorate.backup.shipping.shipper import Refused
 from quorate.backup.shipping.sightings import Sightings
 from quorate.storage.backup import changes, restoration
-from quorate.storage.backup.changes import Source, Unreadable
+from quorate.storage.backup.changes import Marks, Source, Unreadable
 from quorate.storage.db import snapshot
 from tests.backup.world import content_of, write
 
@@ -33,15 +33,16 @@ def test_one_member_ships_and_the_others_know_the_age(world, cluster):
     write(world, cluster[0], 15)
     assert ["m1"] == shipping(world)
     assert 1 == len(world.files("full.db"))
-    assert all(world.clock.now - node.state.covered_at < 6 for node in cluster)
+    assert all(node.age_s < 4 for node in cluster)
 
 
+@pytest.mark.parametrize("has_quorum", [True, False], ids=["with a majority", "without"])
 @pytest.mark.parametrize("failure", ["process", "target"])
-def test_another_member_continues_without_a_full_backup_or_a_gap(world, cluster, failure):
+def test_another_member_continues_without_a_full_backup_or_a_gap(world, cluster, failure, has_quorum):
     first, second, third = cluster
     states = write(world, first, 5)
     first.runs, first.target.error = failure != "process", OSError(errno.EIO, "Broken")
-    second.has_quorum = third.has_quorum = False
+    second.has_quorum = third.has_quorum = has_quorum
     for _ in range(12):
         states |= write(world, first, 1)
         assert first.content()[0] - max(second.state.revision, third.state.revision) < LOSS_S_MAX
@@ -49,7 +50,8 @@ def test_another_member_continues_without_a_full_backup_or_a_gap(world, cluster,
     write(world, first, 8)
     assert shipping(world) in (["m2"], ["m3"])
     assert 1 == len(world.files("full.db"))
-    assert states == {at: world.restored(time_ms=at) for at in states}
+    for at, state in states.items():
+        assert state == (world.restored(time_ms=at) if has_quorum else world.restored(revision=state[0]))
 
 
 def test_a_member_that_lags_neither_ships_nor_begins_a_history(world, cluster):
@@ -64,7 +66,7 @@ def test_the_shipper_of_an_idle_cluster_is_replaced(world, cluster):
     write(world, cluster[0], 3)
     world.run(15)
     cluster[0].runs = False
-    world.run(shipper.ABANDONED_S + 20)
+    world.run(50)
     assert 1 == len(shipping(world))
 
 
@@ -90,7 +92,7 @@ def test_a_cluster_with_the_same_id_gets_a_history_of_its_own(world, is_restored
     database = world.restore(revision=4) if is_restored else None
     if database:
         restoration.renew(database, 1, 1)
-        database.with_name(kinship.RESTORED_FROM).unlink()  # as after `snapshot restore`
+        database.with_name(note.RESTORED_FROM).write_text("")  # as after `snapshot restore`
     new = world.node("new", database=database)
     for number in range(writes):
         new.member.put(b"k%d" % (number % 5), b"other")
@@ -161,7 +163,7 @@ def test_data_that_was_set_back_leaves_its_history(world):
     before = node.state.history
     node.runs = False
     again = world.node("again")
-    shutil.copy(node.config.member_path / shipper.NOTE, again.config.member_path)
+    shutil.copy(node.config.member_path / note.FILE, again.config.member_path)
     again.restart_shipper()
     write(world, again, 8)
     assert again.state.history not in ("", before)
@@ -189,7 +191,7 @@ def test_a_failing_target_costs_bounded_memory_and_loses_no_moment(world, monkey
     node.target.error = OSError(errno.ENOSPC, "No space left on device", "/backups")
     states = write(world, node, 20, bytes(1000))
     assert "/backups: no space left on device" == node.state.problem
-    assert world.clock.now - node.state.covered_at >= 20
+    assert node.age_s >= 20
     assert sum(len(body) for _, body in node.shipper._writer._queue) < 6000
     node.target.error = None
     world.run(8)
@@ -218,7 +220,7 @@ def test_a_member_that_stands_by_makes_a_requested_full_backup(world, cluster):
     write(world, cluster[0], 3)
     world.run(3)
     made = cluster[1].shipper.request_full()
-    write(world, cluster[0], 4)
+    write(world, cluster[0], 8)
     assert made.result(0).segment in str(world.files("full.db")[-1])
     assert ["m2"] == shipping(world)
 
@@ -284,21 +286,26 @@ def test_a_target_on_the_disk_of_the_member_leaves_it_room(tmp_path, monkeypatch
     assert [] == os.listdir(tmp_path / "target" / "a")  # noqa: PTH208 - names
 
 
-def test_sightings_are_thinned_out_and_keep_the_oldest(monkeypatch, tmp_path):
+def test_sightings_are_merged_and_still_enclose_each_change(world, monkeypatch, tmp_path):
     monkeypatch.setattr(sightings, "SIGHTINGS_MAX", 8)
-    seen = Sightings(tmp_path / "seen")
-    for revision in range(1, 100):
-        seen.note(revision * 100, revision)
-    kept = [each.revision for each in seen.after(0)]
-    assert (1, 99, True) == (kept[0], kept[-1], len(kept) <= 8)
+    seen, made = Sightings(tmp_path / "seen", world.clock), {}
+    for index in range(1, 100):
+        seen.note_read(seen.now(), index - 1)
+        world.clock.now += 1
+        made[index] = seen.note(Marks(index, index, -1)).time_ms
+    assert len(seen.after(0)) <= 8
+    for index, time_ms in made.items():
+        assert seen.after(index - 1)[0].since_ms < time_ms <= seen.after(index - 1)[0].time_ms
 
 
-def test_sightings_survive_a_restart_in_a_file_of_bounded_size(monkeypatch, tmp_path):
+def test_sightings_survive_a_restart_in_a_file_of_bounded_size(world, monkeypatch, tmp_path):
     monkeypatch.setattr(sightings, "APPENDED_MAX", 5)
-    seen = Sightings(file := tmp_path / "seen")
-    for revision in range(1, 50):
-        seen.note(revision * 100, revision)
-        seen.forget(revision - 3)
+    seen = Sightings(file := tmp_path / "seen", world.clock)
+    for index in range(1, 50):
+        world.clock.now += 1
+        seen.note(Marks(index, index, -1))
+        seen.forget(index - 3)
     file.write_bytes(file.read_bytes() + b"cut")
-    assert [(4700, 47), (4800, 48), (4900, 49)] == Sightings(file).after(46)
-    assert file.stat().st_size < 200
+    assert [47, 48, 49] == [each.revision for each in seen.after(46)]
+    assert seen.after(46) == Sightings(file, world.clock).after(46)
+    assert file.stat().st_size < 400

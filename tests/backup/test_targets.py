@@ -15,7 +15,7 @@ from quorate.backup.targets import Directory, sentence
 from quorate.node.backups import address_of
 from quorate.node.settings import flags, validation
 from quorate.node.settings.config import Config
-from tests.backup.test_files import key_file
+from tests.backup.world import key_file
 
 
 def put(target, name, content=b"content"):

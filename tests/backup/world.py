@@ -5,8 +5,10 @@ from __future__ import annotations
 import random
 import shutil
 from concurrent.futures import Future
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
+
+import pyrage
 
 from quorate.backup import catalog
 from quorate.backup.archive import Archive
@@ -14,7 +16,6 @@ from quorate.backup.catalog import Point
 from quorate.backup.encryption import Keys
 from quorate.backup.restore.choice import Restoration
 from quorate.backup.shipping.shipper import Shipper, Surroundings
-from quorate.backup.shipping.sightings import Sightings
 from quorate.backup.targets import Directory
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
@@ -30,32 +31,57 @@ TURN_S = 0.25
 
 
 class Clock:
-    def __init__(self):
+    """The time of the world. A member's own clock shares it, and its wall clock may be off."""
+
+    def __init__(self, shared=None):
         self.now = 1_800_000_000.0
+        self.off_s = 0
+        self._shared = shared or self
 
     def time(self):
-        return self.now
+        return self._shared.now + self.off_s
 
-    monotonic = time
+    def monotonic(self):
+        return self._shared.now - 1_600_000_000
 
 
 class Flaky(Directory):
-    """A directory that fails while `error` is set, for the files whose names contain `only`."""
+    """A directory that fails while `error` is set, for the files whose names contain `only`. `before_writing` can make
+    it slow. After `is_cut`, files arrive although their writer gets the error.
+    """
 
-    error = None
+    error = before_writing = None
     only = ""
+    is_cut = False
 
     def names(self, folder):
-        self._maybe_fail(folder)
+        if not self.is_cut:
+            self._maybe_fail(folder)
         return super().names(folder)
 
+    @contextmanager
     def writing(self, name):
+        if self.before_writing:
+            self.before_writing()
+        if not self.is_cut:
+            self._maybe_fail(name)
+        with super().writing(name) as write_block:
+            yield write_block
         self._maybe_fail(name)
-        return super().writing(name)
+
+    def delete(self, folder, names):
+        self._maybe_fail(f"delete {folder}")
+        super().delete(folder, names)
 
     def _maybe_fail(self, name):
         if self.error is not None and self.only in name:
             raise self.error
+
+
+def key_file(directory, name="key", *others):
+    key = pyrage.x25519.Identity.generate()
+    (directory / name).write_text(f"# public key: {key.to_public()}\n{key}\n" + "".join(map(str, others)))
+    return directory / name
 
 
 def at_once(work):
@@ -73,7 +99,9 @@ class Node:
     def __init__(self, world, name, database=None, keys=None, **settings):
         self.world = world
         directory = world.directory / name
-        self.config = Config(name=name, data_dir=str(directory), run_dir=str(directory), backup_to="x", **settings)
+        settings = {"data_dir": str(directory), "run_dir": str(directory), "backup_to": str(world.place)} | settings
+        self.config = Config(name=name, **settings)
+        self.clock = Clock(world.clock)
         if database is not None:
             shutil.copytree(database.parent, self.config.database_path.parent)
         self.member = member_of(self.config.database_path)
@@ -81,17 +109,19 @@ class Node:
         self.target = Flaky(world.place)
         self.keys = keys or world.keys
         self.leads = self.has_quorum = self.runs = True
+        self.is_busy = False
         self.shipper = None
         self.restart_shipper()
 
     def restart_shipper(self):
-        self.sightings = Sightings(self.config.run_path / "seen")
-        around = Surroundings(CLUSTER_ID, self.confirm, random.Random(self.config.name), self.world.clock, at_once)
-        self.shipper = Shipper(self.config, Archive(self.target, self.keys), self.sightings, around)
+        if self.shipper is not None:
+            self.shipper.state.save(self.config.run_path)
+        around = Surroundings(self.confirm, random.Random(self.config.name), self.clock, at_once)
+        self.shipper = Shipper(self.config, Archive(self.target, self.keys), around)
 
     def confirm(self):
         marks = self.member.state.database.marks
-        header = rpc_pb2.ResponseHeader(member_id=1, revision=marks.revision)
+        header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=1, revision=marks.revision)
         status = rpc_pb2.StatusResponse(
             header=header, leader=1 if self.leads else 2, raftAppliedIndex=marks.applied_index
         )
@@ -110,9 +140,20 @@ class Node:
 
     def turn(self):
         self.member.state.commit()
-        self.sightings.note(self.world.now_ms, self.member.state.store.revision)
-        if self.runs:
-            self.shipper.turn()
+        if not self.runs:
+            return
+        shipper = self.shipper
+        shipper.observer.confirm()
+        shipper.report()
+        if not self.is_busy:
+            self.is_busy = True
+            shipper.turn()
+            self.is_busy = False
+            shipper.report()
+
+    @property
+    def age_s(self):
+        return self.clock.monotonic() - self.state.covered_at
 
     @property
     def state(self):
@@ -160,11 +201,14 @@ class World:
 
     def run(self, seconds=TURN_S):
         for _ in range(round(seconds / TURN_S)):
-            self.clock.now += TURN_S
-            for node in self.nodes:
-                if node in self.followers:
-                    node.follow(self.followers[node])
-                node.turn()
+            self.tick()
+
+    def tick(self):
+        self.clock.now += TURN_S
+        for node in self.nodes:
+            if node in self.followers:
+                node.follow(self.followers[node])
+            node.turn()
 
     def histories(self):
         return catalog.histories(self.archive, {})

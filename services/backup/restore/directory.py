@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from quorate.backup.note import RESTORED_FROM
 from quorate.consensus.log.segments import write_durably
 from quorate.consensus.members.membership import Meta
 from quorate.consensus.start import new_cluster as log
@@ -26,6 +27,7 @@ from quorate.storage.backup import restoration as database
 from quorate.storage.db import schema
 
 DRAFT: Final = "restoring"
+AT_START: Final = "restoring-at-start"
 LOG_BEGUN: Final = "restoring-wal-dir"  # marks a data directory whose log, in another directory, is incomplete
 OF_VOLUMES: Final = ("lost+found", ".snapshot", ".zfs")  # may exist at the top of a file system
 OF_NODES: Final = (RUN_LINK, LOCK_FILE, "fixtures", ETCDS_MEMBER)  # fixtures: the certificates of --auto-tls
@@ -74,14 +76,7 @@ def create(config: Config, options: RestoreOptions, meta: Meta, write_database: 
         target = draft / config.database_path.relative_to(config.member_path)
         target.parent.mkdir(mode=DIRECTORY_MODE, parents=True)
         write_database(target)
-        database.renew(
-            target,
-            meta.snapshot_index,
-            log.FIRST_TERM,
-            options.bump_revision,
-            options.mark_compacted,
-            meta.membership.cluster_id,
-        )
+        _renew(target, options, meta)
         if config.wal_dir:
             _begin(begun, config.wal_path)
         log.write_log(config.wal_path if config.wal_dir else draft / "wal", meta)
@@ -94,6 +89,43 @@ def create(config: Config, options: RestoreOptions, meta: Meta, write_database: 
     sync_directory(directory)
     begun.unlink(missing_ok=True)
     sync_directory(directory.parent)
+
+
+def draft_database(config: Config) -> Path:
+    """The place of a draft for a member whose directories exist already, and are locked by its launcher."""
+    (draft := Path(config.data_dir) / AT_START).mkdir(mode=DIRECTORY_MODE)
+    sync_directory(draft.parent)
+    return draft / config.database_path.name
+
+
+def install_draft(config: Config, options: RestoreOptions, meta: Meta) -> None:
+    """Make the draft the member's database, and write its log. Until the log exists, `clear_draft` undoes this."""
+    draft = Path(config.data_dir) / AT_START
+    _renew(draft / config.database_path.name, options, meta)
+    for name in (RESTORED_FROM, config.database_path.name):
+        (draft / name).rename(config.database_path.with_name(name))
+    sync_directory(config.database_path.parent)
+    log.write_log(config.wal_path, meta)
+    shutil.rmtree(draft)
+    sync_directory(draft.parent)
+
+
+def clear_draft(config: Config) -> bool:
+    """Remove an unfinished restore of a member that has no log. Returns whether the member has no database then."""
+    draft, path = Path(config.data_dir) / AT_START, config.database_path
+    if draft.exists():
+        if not path.exists() or database.is_unused(path):
+            for installed in (path, *path.parent.glob(f"{path.name}-*"), path.with_name(RESTORED_FROM)):
+                installed.unlink(missing_ok=True)
+            sync_directory(path.parent)
+        shutil.rmtree(draft)
+    return not path.exists()
+
+
+def _renew(target: Path, options: RestoreOptions, meta: Meta) -> None:
+    target.with_name(RESTORED_FROM).touch()
+    index, cluster_id = meta.snapshot_index, meta.membership.cluster_id
+    database.renew(target, index, log.FIRST_TERM, options.bump_revision, options.mark_compacted, cluster_id)
 
 
 def check_digest(found: database.Digests) -> None:
@@ -111,7 +143,7 @@ def _as_go(digest: bytes) -> str:
 
 def _is_free(directory: Path) -> bool:
     """Whether a data directory holds no data: at most what a node or an interrupted restore has left."""
-    return _holds_only(directory, {DRAFT, LOG_BEGUN, f"{LOG_BEGUN}.tmp", *OF_NODES, *OF_VOLUMES})
+    return _holds_only(directory, {DRAFT, AT_START, LOG_BEGUN, f"{LOG_BEGUN}.tmp", *OF_NODES, *OF_VOLUMES})
 
 
 def _is_empty(log_directory: Path) -> bool:

@@ -1,54 +1,117 @@
-"""When this member's database had which revision. Every member notes this, also while another one ships or the target
-fails, so changes that are shipped late still get their time.
+"""Dates the changes of this member's database. Every member does so, also while another one ships or the target fails,
+so changes that are shipped late still get their time.
+
+A change was made before the member saw it, and after the last linearizable read that did not include it. The two times
+are far apart if the member lags, is cut off or was stopped. A restore refuses the times between them.
+
+When the wall clock is stepped, a new *epoch* begins, and the times of the old one are dropped.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections import deque
 from contextlib import suppress
 from pathlib import Path
 from struct import Struct
-from typing import Final
+from typing import Any, Final, NamedTuple
 
-from quorate.storage.backup.changes import Sighting
+from quorate.storage.backup.changes import Marks
 from quorate.wire import system
 
-SIGHTINGS_MAX: Final = 36_000  # an hour of a busy cluster; then every second one is dropped
+SIGHTINGS_MAX: Final = 36_000  # an hour of a busy cluster; then every two become one
 APPENDED_MAX: Final = 1000
-_SAVED: Final = Struct("<qQ")
+READS_MAX: Final = 64  # linearizable reads whose index the database has not reached yet
+STEP_S: Final = 1.0  # a smaller step of the wall clock begins no epoch
+READING_S: Final = 0.1  # a longer time between the readings of the two clocks means that the thread was interrupted
+_SAVED: Final = Struct("<qqQQ")
+
+
+class Sighting(NamedTuple):
+    """The changes up to an index and a revision were made between two Unix times."""
+
+    since_ms: int  # 0 if unknown
+    time_ms: int
+    applied_index: int
+    revision: int
+
+
+class Reading(NamedTuple):
+    """The wall clock."""
+
+    epoch: int
+    time_ms: int
 
 
 class Sightings:
-    """The sightings that are not in the backup yet, in order. One thread notes, another one reads."""
+    """The sightings that are not in the backup yet, in order. For several threads."""
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, clock: Any = system.clock) -> None:
         """`file` keeps them over a restart of this process."""
-        self._lock = system.threads.Lock()
+        self.complete_ms = 0  # the sightings include all changes of the cluster before this time
+        self._lock = system.threads.RLock()
         self._file = file
+        self._clock = clock
+        self._epoch = 0
+        self._offset_s: float = clock.time() - clock.monotonic()
+        self._reads: deque[tuple[int, int]] = deque(maxlen=READS_MAX)  # time and index
         self._seen: list[Sighting] = []
         with suppress(OSError):
             saved = file.read_bytes()
             self._seen = list(map(Sighting._make, _SAVED.iter_unpack(saved[: len(saved) - len(saved) % _SAVED.size])))
-        self._revision = self._seen[-1].revision if self._seen else 0
+        if self._seen and self._seen[-1].time_ms > self.now().time_ms:
+            self._seen = []
+        self._index = self._seen[-1].applied_index if self._seen else 0
         self._appendable = 0  # sightings until the file is written anew, without the forgotten ones
 
-    def note(self, time_ms: int, revision: int) -> None:
+    def now(self) -> Reading:
         with self._lock:
-            if revision > self._revision:
-                self._revision = revision
+            while True:
+                before, wall, after = self._clock.monotonic(), self._clock.time(), self._clock.monotonic()
+                if after - before < READING_S:
+                    break
+            if abs(wall - after - self._offset_s) > STEP_S:
+                self._epoch += 1
+                self._seen, self._index, self._appendable, self.complete_ms = [], 0, 0, 0
+                self._reads.clear()
+            self._offset_s = wall - after
+            return Reading(self._epoch, int(wall * 1000))
+
+    def note(self, marks: Marks) -> Reading:
+        """Record what the database has now."""
+        with self._lock:
+            now = self.now()
+            if marks.applied_index > self._index:
                 if len(self._seen) >= SIGHTINGS_MAX:
-                    del self._seen[1::2]
-                self._seen.append(Sighting(time_ms, revision))
+                    pairs = zip(self._seen[::2], self._seen[1::2], strict=True)
+                    self._seen = [later._replace(since_ms=earlier.since_ms) for earlier, later in pairs]
+                since_ms = self.complete_ms or (self._seen[-1].since_ms if self._seen else 0)
+                self._seen.append(Sighting(since_ms, now.time_ms, marks.applied_index, marks.revision))
+                self._index = marks.applied_index
                 self._save()
+            self._advance()
+            return now
 
-    def after(self, revision: int) -> list[Sighting]:
+    def note_read(self, began: Reading, index: int) -> None:
+        """Record that the member had applied `index` after a linearizable read."""
         with self._lock:
-            return self._seen[self._place(revision) :]
+            if began.epoch == self.now().epoch:
+                self._reads.append((began.time_ms, index))
+                self._advance()
 
-    def forget(self, revision: int) -> None:
-        """Drop the sightings up to a revision."""
+    def after(self, index: int) -> list[Sighting]:
         with self._lock:
-            del self._seen[: self._place(revision)]
+            return self._seen[self._place(index) :]
+
+    def forget(self, index: int) -> None:
+        """Merge the sightings up to an index into one. A target that falls back may need their changes again."""
+        with self._lock:
+            if place := self._place(index):
+                self._seen[:place] = [self._seen[place - 1]._replace(since_ms=0)]
+
+    def _advance(self) -> None:
+        while self._reads and self._reads[0][1] <= self._index:
+            self.complete_ms = max(self.complete_ms, self._reads.popleft()[0])
 
     def _save(self) -> None:
         appendable, self._appendable = self._appendable, 0  # after a failure, the file may end within a sighting
@@ -57,5 +120,5 @@ class Sightings:
                 file.writelines(_SAVED.pack(*each) for each in self._seen[-1 if appendable else 0 :])
             self._appendable = appendable - 1 if appendable else APPENDED_MAX
 
-    def _place(self, revision: int) -> int:
-        return bisect_right(self._seen, revision, key=lambda each: each.revision)
+    def _place(self, index: int) -> int:
+        return bisect_right(self._seen, index, key=lambda each: each.applied_index)

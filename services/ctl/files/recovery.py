@@ -8,7 +8,7 @@ import random
 import shlex
 import socket
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
@@ -50,10 +50,11 @@ def recover(data_dirs: tuple[str, ...], wal_dirs: tuple[str, ...], keep: str) ->
             for config, survivor in found:
                 term, index = survivor.position
                 _echo(f"{_name(survivor)}: term {term}, index {index}, in {config.data_dir}")
+            is_behind = _compare_with_backup(*found[0])
             if keep:
                 _keep(keep, found)
             else:
-                _advise(*found[0])
+                _advise(*found[0], is_behind)
     except ownership.InUse as error:
         raise click.ClickException(f"{error}: stop all survivors first") from error
     except (DamagedLog, DirectoryInUse, NoSpace, OperatorError, OSError) as error:
@@ -72,10 +73,43 @@ def _inspect(config: Config, locks: ExitStack) -> Survivor:
     return inspect(config.wal_path)
 
 
-def _advise(config: Config, newest: Survivor) -> None:
+def _compare_with_backup(config: Config, survivor: Survivor) -> bool:
+    """Say how the member's continuous backup compares with its data. Returns True if the backup has more."""
+    from quorate.backup.note import Note
+    from quorate.backup.restore.newest import noted_end
+    from quorate.storage.backup.changes import Marks, Source, Unreadable
+
+    note, name, log_index = Note.load(config.member_path), _name(survivor), survivor.position[1]
+    if not note.place:
+        return False
+    words = ["quorateutl", "restore", note.place, *([f"--backup-key-file={note.key_file}"] if note.key_file else [])]
+    try:
+        end = noted_end(note, survivor.membership.cluster_id)
+    except (OSError, ValueError) as error:
+        end = None
+        _echo(f"Warning: cannot read the continuous backup: {error}")
+    if end is None:
+        _echo(f"The continuous backup may be newer than {name}. Look first: {shlex.join(words)} --list")
+        return False
+    index, revision, *_ = end.position
+    applied = Marks(0, 0, 0)
+    with suppress(Unreadable), closing(Source(config.database_path)) as source:
+        applied = source.marks()
+    if index <= applied.applied_index:  # the rest of the log may never have been committed
+        _echo(f"The continuous backup ends at revision {revision}, and has nothing that {name} lacks.")
+        return False
+    lack = f"lacks at least {index - log_index} of its entries" if index > log_index else "may lack some of its entries"
+    _echo(f"Warning: the continuous backup has revision {revision} at index {index}.")
+    _echo(f"{name} has applied revision {applied.revision}, and {lack}. To keep those writes, restore all members:")
+    _echo(f"  {shlex.join([*words, f'--history={end.history}'])} …  # with each member's name, directory and URLs")
+    return index > log_index
+
+
+def _advise(config: Config, newest: Survivor, is_behind: bool) -> None:
     words = ["quorateutl", "recover", config.data_dir, *(["--wal-dir", config.wal_dir] if config.wal_dir else [])]
     _echo("Nothing was changed. The newest survivor has the highest term, and then the highest index.")
-    _echo(f"Unless a survivor on another machine is newer, continue with {_name(newest)}:")
+    condition = "Only if those writes may be lost" if is_behind else "Unless a survivor on another machine is newer"
+    _echo(f"{condition}, continue with {_name(newest)}:")
     _echo(f"  {shlex.join([*words, f'--keep={_name(newest)}'])}")
 
 

@@ -294,15 +294,21 @@ class Quorate:
     replace: str = flag("", "Name or id of a lost member, which --join removes first.")
     backup_to: str = flag("", "Directory or s3://bucket/prefix that gets full backups and all changes between them.")
     backup_key_file: str = flag("", "File of age-keygen; the backup is encrypted with its first key.")
+    backup_interval: Duration = flag(2000, "Time between two shipments of changes; a longer one saves requests.")
     backup_full_interval: Duration = flag(86_400_000, "Longest time between two full backups.")
     backup_retention: Duration = flag(604_800_000, "Every moment of this time can be restored.")
     backup_keep: Annotated[int, Bounds(1)] = flag(2, "Full backups that are kept whatever their age.")
     backup_verify_interval: Duration = flag(86_400_000, "Time between two trial restores of the backup; 0: never.")
+    restore_from_backup: bool = flag(False, "Restore the newest state from --backup-to if no member has data.")
 
 
 @dataclass(frozen=True, kw_only=True)
 class Config(Quorate, Compatibility, Unsafe, Monitoring, Logging, Compaction, Auth, Security, Clustering, Member):
     """One node's settings, immutable. `data_dir`, `wal_dir` and `run_dir` are absolute once it exists."""
+
+    @property
+    def has_discovery(self) -> bool:
+        return bool(self.discovery or self.discovery_endpoints or self.discovery_srv)
 
     def __post_init__(self) -> None:
         data_dir = Path(self.data_dir or f"{self.name}.etcd").absolute()

@@ -332,8 +332,9 @@ def _browsers(config: Config) -> None:
 
 def _backup(config: Config) -> None:
     if not config.backup_to:
-        if config.backup_key_file:
-            raise Invalid("--backup-key-file needs --backup-to")
+        for name in ("backup_key_file", "restore_from_backup"):
+            if getattr(config, name):
+                raise Invalid(f"--{flags.NAMES[name]} needs --backup-to")
         return
     from quorate.node.backups import address_of
 
@@ -345,6 +346,8 @@ def _backup(config: Config) -> None:
         raise Invalid("--backup-to lies in the data directory and would be lost with it: name a place on another disk")
     if config.backup_full_interval < FULL_INTERVAL_MS_MIN:
         raise Invalid("--backup-full-interval has to be at least 1s")
+    if not 100 <= config.backup_interval <= 3_600_000:
+        raise Invalid("--backup-interval has to be between 100ms and 1h")
     for name in ("backup_retention", "backup_verify_interval"):
         if getattr(config, name) < 0:
             raise Invalid(f"--{flags.NAMES[name]} cannot be negative")

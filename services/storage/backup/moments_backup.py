@@ -44,6 +44,11 @@ def between(connection: sqlite3.Connection, after: int, last: int) -> list[tuple
     ]
 
 
+def time_of(value: bytes) -> int:
+    """The Unix time in an item's value; 0 for changes that were not recorded."""
+    return int(_MOMENT.unpack_from(value)[0])
+
+
 def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Write the content of the bucket to a database without moments. struct.error if it is none of ours."""
     with schema.raised(path) as connection:

@@ -12,7 +12,8 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -20,8 +21,10 @@ from typing import Final, NamedTuple
 import google_crc32c
 
 from quorate.node.disk.directories import sync_directory
+from quorate.proto.kv_pb2 import KeyValue
 from quorate.storage.db import schema, snapshot
 from quorate.storage.db.database import checked
+from quorate.storage.db.records import parsed
 from quorate.storage.machine import lineage
 from quorate.storage.mvcc import hashkv, moments
 from quorate.wire.lineage import NO_ENTRY, Lineage
@@ -32,6 +35,10 @@ UNIT_BYTES: Final = 512  # a backup is a multiple of this size plus a digest; a 
 _BLOCK_BYTES: Final = 1 << 20
 _SQLITE_MAGIC: Final = b"SQLite format 3\0"
 _LIVE_KEYS: Final = "SELECT count(*) FROM (SELECT max(id) AS id FROM history GROUP BY key) WHERE id & 1 = 0"
+_LIVE_RECORDS: Final = """
+SELECT h.* FROM (SELECT key, max(id) AS id FROM history WHERE substr(key, 1, ?) = ? GROUP BY key) AS newest
+JOIN history AS h USING (id) WHERE h.id & 1 = 0 ORDER BY newest.key
+"""
 _DELETE_SUPERSEDED: Final = "DELETE FROM history WHERE id IN (SELECT prev FROM history WHERE id >= ? AND id < ?)"
 _DELETE_TOMBSTONES: Final = "DELETE FROM history WHERE id >= ? AND id < ? AND id & 1"
 
@@ -125,6 +132,16 @@ def contents(path: Path) -> Contents:
         return Contents(revision, compact_revision, live_keys)
 
 
+@contextmanager
+def live_pairs(path: Path, prefix: bytes) -> Iterator[tuple[int, Iterator[KeyValue]]]:
+    """The revision of a database, and its pairs below a prefix in key order. DamagedDatabase."""
+    with closing(schema.open_reader(path)) as connection:
+        connection.execute("BEGIN")  # a running member may be writing to the file
+        revision = schema.marks(connection)[2]
+        rows = checked(connection.execute(_LIVE_RECORDS, (len(prefix), prefix)))
+        yield revision, (parsed(blob) for *_, blob in rows)
+
+
 class TableSize(NamedTuple):
     """The size of a table. `bytes` counts the content of its texts and blobs, without SQLite's own bytes."""
 
@@ -173,6 +190,12 @@ def finish_compaction(path: Path) -> None:
         schema.seal(connection)
         connection.execute("COMMIT")
         connection.executescript("PRAGMA incremental_vacuum")
+
+
+def is_unused(path: Path) -> bool:
+    """Whether a database has applied no command since `renew`."""
+    with closing(schema.open_reader(path)) as connection:
+        return lineage.stored(connection).is_restored
 
 
 def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool = False, cluster_id: int = 0) -> None:

@@ -7,6 +7,7 @@ effect. They keep the row or delete it, and their restore deletes it. A row that
 
 from __future__ import annotations
 
+import sqlite3
 from typing import Any, Final
 
 from quorate.storage.db.database import Database
@@ -25,15 +26,19 @@ def row_of(lineage: Lineage) -> tuple[Any, ...]:
     return ROW_ID, *sealed((b"".join(RENEWED.pack(number, 0) for number in lineage),))
 
 
+def stored(connection: sqlite3.Connection) -> Lineage:
+    for (record,) in opened(connection.execute("SELECT leases, crc FROM renewal WHERE id = ?", (ROW_ID,))):
+        return Lineage(*(number for number, _ in RENEWED.iter_unpack(record)))
+    return Lineage()
+
+
 class StoredLineage:
     """`current` includes the entries that are applied and not committed to the database yet."""
 
     def __init__(self, database: Database) -> None:
-        self.current = Lineage()
+        self.current = stored(database.connection)
         self.due_index = 0  # call `note` for the entries from this one on
         self._database = database
-        for (record,) in opened(database.connection.execute("SELECT leases, crc FROM renewal WHERE id = ?", (ROW_ID,))):
-            self.current = Lineage(*(number for number, _ in RENEWED.iter_unpack(record)))
 
     def note(self, cluster_id: int, index: int, payload: bytes, kind: int) -> None:
         """Record that an entry of this cluster is being applied."""

@@ -10,10 +10,10 @@ import time
 import urllib.request
 from pathlib import Path
 
-import pytest
-
 from harness.deadlines import wait_until
-from harness.nodes import processes
+from harness.nodes import processes, releases, servers
+from harness.nodes.cluster import product_cluster
+from quorate.client import Client
 from quorate.node.backup_state import State
 from quorate.testing import Cluster, Node
 from quorate.testing.members import marked
@@ -73,12 +73,11 @@ def test_a_lost_node_comes_back_to_a_chosen_moment(tmp_path):
         assert 2 == len(history["full_backups"])
         assert "quorate_backup_shipping 1\n" in page(node, "/metrics")
         lose(node)
-        assert f"restored revision {revision} " in restore(node, tmp_path, f"--at=@{moment}")
+        assert f"restored revision {revision} " in restore(node, tmp_path, f"--at=@{moment:.3f}")
         node.start()
         assert expected == hash_of(node)
 
 
-@pytest.mark.thorough
 def test_another_member_takes_over_and_all_disks_are_lost(tmp_path):
     with Cluster(3, f"--backup-to={tmp_path}", "--record-changes") as cluster, cluster.client() as client:
         wait_until(lambda: any(state(node).revision for node in cluster.nodes), "the first full backup")
@@ -105,7 +104,6 @@ def test_another_member_takes_over_and_all_disks_are_lost(tmp_path):
         wait_until(lambda: "this cluster\n" in ctl(first, "backup", "list"), "the restored cluster has a backup")
 
 
-@pytest.mark.thorough
 def test_a_failing_target_and_a_failing_process_do_not_harm_the_node(tmp_path):
     (place := tmp_path / "place").touch()
     with Node(f"--backup-to={place}") as node, node.client() as client:
@@ -130,3 +128,54 @@ def test_a_failing_target_and_a_failing_process_do_not_harm_the_node(tmp_path):
         node.stop()
         assert f"(revision {revision + 1})" in run("quorateutl", "restore", place, "--list")
         assert "Traceback" not in node.log_path.read_text()
+
+
+def test_what_the_release_before_has_shipped_is_restored_and_continued(tmp_path):
+    earlier = releases.release(releases.THIRD)
+    with product_cluster(earlier, 1, f"--backup-to={tmp_path}") as cluster:
+        (node,) = cluster.nodes
+        revisions = []
+        for product in (earlier, servers.quorate(), earlier, servers.quorate()):
+            node.stop()
+            node.product = product
+            node.start()
+            node.wait_ready()
+            with Client(node.endpoint) as client:
+                revisions.append(client.put("k", str(len(revisions))).header.revision)
+            wait_until(lambda: f"quorate_backup_revision {revisions[-1]}\n" in page(node, "/metrics"), "it is shipped")
+        node.stop()
+    assert (1, 1) == (len(list(tmp_path.glob("v1/*"))), len(list(tmp_path.rglob("full.db"))))
+    for revision in revisions:
+        directory = f"--data-dir={tmp_path / str(revision)}"
+        assert f"restored revision {revision} " in run(
+            "quorateutl", "restore", tmp_path, f"--revision={revision}", directory
+        )
+
+
+def test_recovery_names_a_newer_backup_and_an_empty_cluster_its_own(tmp_path):
+    with Cluster(3, f"--backup-to={tmp_path}") as cluster:
+        survivor, *others = cluster.nodes
+        wait_until(lambda: state(survivor).revision, "the first full backup")
+        survivor.stop()
+        others[0].wait_ready()
+        with others[0].client() as client:
+            revision = max(client.put("k", str(number)).header.revision for number in range(5))
+        wait_until(lambda: any(state(node).revision == revision for node in others), "the changes are shipped")
+        for node in others:
+            lose(node)
+        advice = run("quorateutl", "recover", survivor.data_dir)
+        assert f"the continuous backup has revision {revision}" in advice
+        assert f"quorateutl restore {tmp_path} --history=" in advice
+        survivor.start(wait=False)
+        wait_until(lambda: state(survivor).revision == revision, "the survivor knows the backup")
+        assert f"quorateutl restore {tmp_path}" in ctl(survivor, "doctor", status=1)
+        lose(survivor)
+        for node in cluster.nodes:
+            node.start(wait=False)
+        wait_until(lambda: all(state(node).abandoned_history for node in cluster.nodes), "all know the old backup")
+        (finding, *_) = json.loads(ctl(survivor, "doctor", "-w", "json", status=1).splitlines()[0])["findings"]
+        assert ("bad", "backup-abandoned", revision) == (
+            finding["level"],
+            finding["type"],
+            finding["facts"]["revision"],
+        )

@@ -130,7 +130,7 @@ def of_backup(state: State, age_s: float) -> Iterable[Finding]:
     """The faults of the continuous backup."""
     reason = state.problem or "the target or the backup process is slow or does not answer"
     if age_s > BACKUP_AGE_S:
-        lack = f"the backup lacks the last {age_s:,.0f} s" if state.covered_at else "there is no backup yet"
+        lack = f"the backup lacks the last {age_s:,.0f} s" if state.revision else "there is no backup yet"
         facts: dict[str, str | int | float] = {"seconds": round(age_s), "error": reason}
         yield Finding(level="warning", type="backup-old", text=f"{lack}: {reason}", facts=facts)
     elif state.problem:

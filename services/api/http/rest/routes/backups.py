@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -93,7 +92,7 @@ async def list_backups(store: Reader) -> Backups:
         target=config.backup_to,
         history=state.history or None,
         shipper=state.shipper or None,
-        age_s=round(state.age_s(config.run_path, time.time()), 1),
+        age_s=round(state.age_s(config.run_path), 1),
         verified=verified if state.verified_at else None,
         verification_problem=state.verification_problem or None,
         histories=listed["histories"],

@@ -219,7 +219,7 @@ def _backup(config: Config | None) -> tuple[float | None, list[Finding]]:
     if config is None or not config.backup_to:
         return None, []
     state = State.load(config.run_path)
-    age_s = state.age_s(config.run_path, time.time())
+    age_s = state.age_s(config.run_path)
     return round(age_s, 1), list(findings.of_backup(state, age_s))
 
 
