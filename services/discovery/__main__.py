@@ -1,7 +1,7 @@
 """Find the founding members of the cluster, add them to the settings as --initial-cluster, and start the supervisor.
 
 A member that already has a log restarts from it and skips the discovery. With --join the members are those of a
-running cluster (`joining`).
+running cluster (`joining`). With --restore-from-backup the member may get its data here (`restoring`).
 """
 
 from __future__ import annotations
@@ -48,10 +48,11 @@ def main() -> None:
     accept_signals()
     if config.join or not segment_paths(config.wal_path):
         try:
-            settings = joining.settings(config) if config.join else found(config)
+            settings = first_settings(config)
         except (DiscoveryFailed, OSError) as error:
             sentence = str(error)
-            log.fatal("joining failed" if config.join else "discovery failed", error=sentence)
+            step = "joining" if config.join else "discovery" if config.has_discovery else "the restore"
+            log.fatal(f"{step} failed", error=sentence)
             sys.stderr.write(f"quorate: {sentence}\n")
             leave()
             sys.exit(launch.EXIT_ERROR)
@@ -61,8 +62,24 @@ def main() -> None:
     launch.exec_supervisor(dict(os.environ))
 
 
+def first_settings(config: Config) -> dict[str, Any]:
+    """The settings to change before the services start. DiscoveryFailed."""
+    if config.restore_from_backup and not segment_paths(config.wal_path):
+        from quorate.discovery import restoring  # storage is slow to import
+
+        if restoring.is_wanted(config):
+            if config.join:
+                restoring.wait_for_founders(config)
+            else:
+                settings = found(config)
+                return settings | restoring.settings(replace(config, **settings))
+    return joining.settings(config) if config.join else found(config)
+
+
 def found(config: Config) -> dict[str, Any]:
     """The settings that replace the discovery flags; DiscoveryFailed if the cluster is not found."""
+    if not config.has_discovery:
+        return {}
     if config.discovery_srv:
         return {"initial_cluster": records.initial_cluster(config)}
     if config.initial_cluster_state == "existing":

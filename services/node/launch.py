@@ -146,7 +146,7 @@ def _start_supervisor(config: Config, lock: int) -> NoReturn:
     }
     if not has_temporary_directory():  # SQLite needs one to sort and rebuild
         environment["TMPDIR"] = config.run_dir
-    if config.join or config.discovery or config.discovery_endpoints or config.discovery_srv:
+    if config.join or config.has_discovery or config.restore_from_backup:
         succession.exec_python(succession.python("quorate.discovery"), environment)
     exec_supervisor(environment)
 

@@ -1,0 +1,131 @@
+"""`--restore-from-backup` on real nodes: disks are lost, and the members start with their usual flags."""
+
+import shutil
+
+import pytest
+
+from harness.deadlines import wait_until
+from harness.nodes.secure import secured_cluster
+from quorate.backup.restore.directory import AT_START
+from quorate.discovery.restoring import BUMP
+from quorate.testing import Cluster, Node
+from tests.cluster.operations.test_continuous_backup import ctl, hash_of, lose, restore, state
+
+
+def flags(place):
+    return f"--backup-to={place}", "--restore-from-backup", "--backup-verify-interval=0"
+
+
+def shipped(nodes, value):
+    with nodes[0].client() as client:
+        revision = client.put("k", value).header.revision
+    wait_until(lambda: all(state(node).revision >= revision for node in nodes), "the change is shipped")
+    return revision
+
+
+def start(nodes):
+    for node in nodes:
+        node.start(wait=False)
+    for node in nodes:
+        node.wait_ready()
+
+
+def read(node):
+    with node.client() as client:
+        answer = client.get("k")
+    return answer.kvs[0].value, answer.header.revision
+
+
+def test_all_disks_are_lost_twice_and_one_alone_heals(tmp_path):
+    with Cluster(3, *flags(tmp_path)) as cluster:
+        nodes = cluster.nodes
+        for value in (b"first", b"second"):
+            revision = shipped(nodes, value)
+            for node in nodes:
+                lose(node)
+            start(nodes)
+            assert [(value, revision + BUMP)] * 3 == list(map(read, nodes))
+            assert 1 == len(set(map(hash_of, nodes)))
+        revision = shipped(nodes, b"third")
+        lose(nodes[0])
+        start(nodes[:1])
+        assert (b"third", revision) == read(nodes[0])
+        assert ([""] * 3, 3) == ([state(node).abandoned_history for node in nodes], len(list(tmp_path.glob("v1/*"))))
+
+
+def test_nothing_is_restored_while_a_member_with_data_may_exist(tmp_path):
+    with Cluster(3, *flags(tmp_path)) as cluster:
+        *emptied, kept = cluster.nodes
+        shipped(cluster.nodes, b"v")
+        kept.kill()
+        for node in emptied:
+            lose(node)
+            node.start(wait=False)
+        for node in emptied:
+            wait_until(lambda node=node: f"may have data: {kept.peer_url}" in node.log, "it waits for the third alone")
+        kept.start(wait=False)
+        for node in emptied:
+            wait_until(lambda node=node: "a member with data runs" in node.log_path.read_text(), "it finds the third")
+            assert "restoring the backup" not in node.log_path.read_text()
+
+
+def test_a_founder_waits_for_the_members_that_joined_it(tmp_path):
+    with Node(*flags(tmp_path), name="m1") as founder:
+        joiner = Node(f"--join=http://{founder.endpoint}", *flags(tmp_path), name="m2")
+        joiner.own_flags = lambda _cluster, own=joiner.own_flags: without_cluster(own([joiner]))
+        with joiner:
+            wait_until(lambda: "true" not in ctl(founder, "member", "list"), "the joiner votes")
+            revision = shipped([founder, joiner], b"v")
+            for node in (founder, joiner):
+                lose(node)
+            founder.start(wait=False)
+            wait_until(lambda: f"may have data: {joiner.peer_url}" in founder.log, "it waits for the joiner")
+            start([founder, joiner])
+            assert [(b"v", revision + BUMP)] * 2 == [read(founder), read(joiner)]
+
+
+def without_cluster(words):
+    pairs = zip(words[::2], words[1::2], strict=True)
+    return tuple(word for pair in pairs if not pair[0].startswith("--initial-cluster") for word in pair)
+
+
+def test_members_restore_under_mutual_tls(tmp_path):
+    with secured_cluster(tmp_path, 3, *flags(tmp_path / "place")) as secured:
+        nodes = secured.cluster.nodes
+        revision = secured.put(nodes[0], b"k", b"v")
+        wait_until(lambda: any(state(node).revision >= revision for node in nodes), "the change is shipped")
+        for node in nodes:
+            node.kill()
+        for node in nodes:
+            shutil.rmtree(node.data_dir)
+            node.start()
+        for node in nodes:
+            secured.wait_ready(node)
+            assert b"v" == secured.get(node, b"k")
+
+
+@pytest.mark.parametrize("left", ["the draft", "the database"])
+def test_an_interrupted_restore_begins_again(tmp_path, left):
+    with Node(*flags(tmp_path)) as node:
+        revision = shipped([node], b"v")
+        lose(node)
+        restore(node, tmp_path)
+        shutil.rmtree(node.data_dir / "member" / "wal")
+        (draft := node.data_dir / AT_START).mkdir()
+        if left == "the draft":
+            (node.data_dir / "member" / "snap" / "db").rename(draft / "db")
+            for path in (node.data_dir / "member" / "snap").iterdir():
+                path.unlink()
+        node.start()
+        assert ((b"v", revision + BUMP), False) == (read(node), draft.exists())
+
+
+def test_a_backup_that_cannot_be_restored_ends_the_start_with_its_reason(tmp_path):
+    with Node(*flags(tmp_path)) as node:
+        shipped([node], b"v")
+        lose(node)
+        next(tmp_path.rglob("full.db")).write_bytes(b"damaged")
+        node.start(wait=False)
+        assert 1 == node.process.wait(60)
+        assert "quorate: --restore-from-backup: " in node.log
+        assert "full.db is damaged" in node.log
