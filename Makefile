@@ -43,7 +43,7 @@ $(shell rm -rf $(VENV))
 endif
 endif
 
-.PHONY: help run cluster down test test-all test-long retest clients upstream kubernetes containers etcd constraints chaos chaos-long sim sim-nightly crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
+.PHONY: help run cluster down test test-all test-long retest clients upstream kubernetes containers etcd constraints chaos chaos-long sim sim-nightly sim-backups crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -95,6 +95,9 @@ sim: $(DEVELOPED) ## simulate whole clusters under faults: SEEDS=300; SEED=n rep
 
 sim-nightly: $(DEVELOPED) ## the same with 10,000 seeds; FIRST=n is the first one; continues after an interruption
 	$(BIN)/python -m harness.simulation.whole --seeds 10000 --first $(or $(FIRST),0) --jobs $(or $(JOBS),2) --figures build/sim.jsonl
+
+sim-backups: $(DEVELOPED) ## simulate the continuous backup under faults: HOURS=20 of simulated time; SEED=n is the first one
+	$(BIN)/python -m tests.backup.simulation $(or $(HOURS),20) $(SEED)
 
 crash-images: $(DEVELOPED) ## recover 60,000 disk images from power cuts and failing disks; SEED=n for others
 	QUORATE_CRASH_IMAGES=50000 QUORATE_FAILING_PLACES=100000 $(if $(SEED),QUORATE_SEED=$(SEED)) $(BIN)/python -m pytest --timeout 0 -s tests/crashes/test_log.py tests/crashes/test_database.py tests/crashes/test_failing_database.py

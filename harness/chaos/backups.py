@@ -1,15 +1,19 @@
-"""The continuous backup in a run: its own faults, and restores to random moments compared with the history."""
+"""The continuous backup in a run: its faults, the members' reports, and restores compared with the history."""
 
 from __future__ import annotations
 
 import asyncio
 import random
+import re
 import signal
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
+from http.client import HTTPException
 from pathlib import Path
 from typing import Final
+from urllib.request import urlopen
 
 from harness.chaos.cluster import ChaosCluster
 from harness.checking.history import Change
@@ -18,7 +22,7 @@ from quorate.backup import catalog
 from quorate.backup.archive import Archive
 from quorate.backup.catalog import Point
 from quorate.backup.encryption import Keys
-from quorate.backup.restore.choice import Restoration
+from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.targets import Directory
 from quorate.node.backup_state import State
 from quorate.storage.db import records, schema
@@ -27,31 +31,72 @@ from quorate.wire.messages import MAIN_SHIFT
 
 PLACE: Final = "backup"  # in the directory of the run
 LINK: Final = "target"  # by which the members reach it
+EMPTY: Final = "mount-point"  # in the place of a volume that is not mounted
+REPORT_S: Final = (1.0, 5.0)  # between two reports that are checked
+REPORTED_WITHIN_S: Final = 12.0  # a shorter lag is not kept over a restart
 PAUSE_S: Final = (3.0, 20.0)
 AWAY_S: Final = (1.0, 10.0)
+UNMOUNTED_S: Final = 5.0  # later the members would begin anew in the mount point
 SHIPPED_WITHIN_S: Final = 90.0
 MOMENTS: Final = 4  # random ones, half by time and half by revision
+_FIGURES: Final = ("quorate_backup_revision", "quorate_backup_age_seconds", "etcd_debugging_mvcc_current_revision")
 _LIVE: Final = "SELECT key, max(id), kv FROM history GROUP BY key"
 
 
 def prepare(seed: int, directory: Path) -> tuple[str, ...]:
     """Create the target. Returns the flags of the members."""
     (directory / PLACE).mkdir()
+    (directory / EMPTY).mkdir()
     _link(directory, PLACE)
     interval = random.Random(f"backups {seed}").choice(("15s", "24h"))
     return f"--backup-to={directory / LINK}", f"--backup-full-interval={interval}", "--backup-verify-interval=0"
 
 
 async def disturb(cluster: ChaosCluster) -> None:
-    """Kill the shipping process, or take the target away, now and then. Never returns."""
+    """Kill the shipping process or take the target away now and then, and check the reports. Never returns."""
+    await asyncio.gather(_disturb(cluster), _check_reports(cluster))
+
+
+async def _check_reports(cluster: ChaosCluster) -> None:
+    """A member's revision can be restored, and so can all that it had before its reported age."""
+    dice = random.Random(f"reports {cluster.seed}")
+    archive = Archive(Directory(cluster.directory / PLACE), Keys())
+    had: dict[int, list[tuple[float, float]]] = {}  # by the pid of a node: a time, and its revision then
+    while True:
+        await asyncio.sleep(dice.uniform(*REPORT_S))
+        node, asked_at = dice.choice(cluster.nodes), time.monotonic()
+        process, figures = node.process, await asyncio.to_thread(_figures, node.endpoint)
+        if process is None or process is not node.process or len(figures) < len(_FIGURES):
+            continue
+        claimed, age_s, own = (figures[name] for name in _FIGURES)
+        revisions = had.setdefault(process.pid, [])
+        owed = max((revision for at, revision in revisions if at < asked_at - age_s - REPORTED_WITHIN_S), default=0)
+        revisions.append((time.monotonic(), own))
+        histories = await asyncio.to_thread(catalog.histories, archive, {})
+        newest = max((last.position.revision for each in histories for _, last in each.spans()), default=0)
+        cluster.note(f"backup: {node.name} reports revision {claimed:.0f} and {age_s} s; it ends at {newest}")
+        if max(claimed, owed) > newest and not any((cluster.directory / EMPTY).iterdir()):
+            cluster.finding(f"backup: {node.name} reports {figures} and had {owed:.0f} before, but it ends at {newest}")
+
+
+def _figures(endpoint: str) -> dict[str, float]:
+    with suppress(OSError, HTTPException), urlopen(f"http://{endpoint}/metrics", timeout=5) as answer:
+        found = re.findall(rf"^({'|'.join(_FIGURES)}) (\S+)$", answer.read().decode(), re.MULTILINE)
+        return {name: float(value) for name, value in found}
+    return {}
+
+
+async def _disturb(cluster: ChaosCluster) -> None:
     dice = random.Random(f"shippers {cluster.seed}")
     while True:
         await asyncio.sleep(dice.uniform(*PAUSE_S))
         if dice.random() < 0.5:
             cluster.note("the target of the backup is away")
-            _link(cluster.directory, cluster.nodes[0].log_path.name)  # no directory
+            away_s = dice.uniform(*AWAY_S)
+            is_unmounted = away_s < UNMOUNTED_S and any((cluster.directory / PLACE).iterdir())
+            _link(cluster.directory, EMPTY if is_unmounted else cluster.nodes[0].log_path.name)  # or no directory
             try:
-                await asyncio.sleep(dice.uniform(*AWAY_S))
+                await asyncio.sleep(away_s)
             finally:
                 _link(cluster.directory, PLACE)
             continue
@@ -97,11 +142,16 @@ def violations(
         history, first, last = dice.choice(spans) if number else max(spans, key=lambda span: span[2].position.revision)
         if not number:
             point = Point(revision=max(first.position.revision, min(known, last.position.revision)))
-        elif number % 2 or first.time_ms > last.time_ms:  # some members have a wrong clock
+        elif number % 2:
             point = Point(revision=dice.randint(first.position.revision, last.position.revision))
         else:
-            point = Point(time_ms=dice.randint(first.time_ms, last.time_ms))
-        revision, found = _restored(Restoration(archive, point, history))
+            point = Point(time_ms=dice.randint(*sorted((first.time_ms, last.time_ms))))
+        try:
+            revision, found = _restored(Restoration(archive, point, history))
+        except Unreachable as refusal:
+            if point.time_ms is None or not re.search("not known exactly|clocks disagree", str(refusal)):
+                yield f"backup: a restore of {point} is refused: {refusal}"
+            continue
         if point.revision not in (None, revision):
             yield f"backup: a restore of {point} has revision {revision}"
         elif revision <= known and found != (expected := _replayed(log, revision)):
