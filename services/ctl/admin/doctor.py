@@ -15,7 +15,7 @@ from quorate.ctl.output.printers import line
 from quorate.ctl.output.visible import sentence
 from quorate.ctl.rest_calls import Rest, check_format
 from quorate.ctl.settings import Settings, credentials
-from quorate.node.diagnosis import FAULTS, Foreign, Report, Survey, diagnose, read_report
+from quorate.doctor.cluster import FAULTS, Foreign, Report, Survey, diagnose, read_report
 
 
 @command("")

@@ -16,7 +16,7 @@ from harness.nodes.secure import encrypt, secured_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.client import Client
 from quorate.ctl import quoratectl, quorateutl
-from quorate.node import diagnosis
+from quorate.doctor import cluster as diagnosis
 
 pytestmark = pytest.mark.thorough
 Capture = pytest.CaptureFixture[str]

@@ -8,8 +8,8 @@ from typing import Final, Literal
 from pydantic import Field
 
 from quorate.api.http.rest.models import Model
+from quorate.doctor.cluster import FAULTS, LEVELS
 from quorate.node.backup_state import State
-from quorate.node.diagnosis import FAULTS, LEVELS
 from quorate.node.process import board
 from quorate.proto import rpc_pb2 as rpc
 

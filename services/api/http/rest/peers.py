@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel
 
-from quorate.node import diagnosis
+from quorate.doctor import cluster as diagnosis
 from quorate.node.settings.config import Config
 from quorate.node.tls import contexts, policy
 

@@ -14,8 +14,8 @@ from quorate.api.http.rest.models import Model
 from quorate.api.http.rest.routes import cluster
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
-from quorate.node import diagnosis
-from quorate.node.diagnosis import Report, Survey
+from quorate.doctor import cluster as diagnosis
+from quorate.doctor.cluster import Report, Survey
 from quorate.node.settings.config import Config
 from quorate.node.tls import policy
 from quorate.node.tls.expiry import Expiry

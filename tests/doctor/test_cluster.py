@@ -11,8 +11,8 @@ import click
 import pytest
 
 from quorate.ctl import quoratectl
-from quorate.node import diagnosis
-from quorate.node.diagnosis import Advice, Report, Survey, diagnose
+from quorate.doctor import cluster as diagnosis
+from quorate.doctor.cluster import Advice, Report, Survey, diagnose
 
 ROOT = Path(__file__).parents[2]
 KINDS = sorted(set(re.findall(r'type="([\w-]+)"', (ROOT / "services/api/http/rest/findings.py").read_text())))
