@@ -5,6 +5,7 @@ requested.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -14,9 +15,12 @@ from prometheus_client.registry import Collector
 from quorate.consensus.member import LocalMember
 from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
 from quorate.consensus.peers.traffic import RoundTrips
-from quorate.consensus.peers.transport import Peers
+from quorate.consensus.peers.transport import RETRY_S_MAX, Peers
 from quorate.consensus.raft.messages import NOBODY
 from quorate.node.tls.expiry import Expiry
+from quorate.wire import system
+
+DIALLED_S: Final = 3 * RETRY_S_MAX  # a member that has just returned is dialled again within this time
 
 
 class Metrics(Collector):
@@ -54,6 +58,7 @@ class Metrics(Collector):
         yield self._learners()
         yield from self._healing()
         yield from self._levels()
+        yield from self._faults()
 
     def _server(self) -> Iterator[Metric]:
         driver = self._driver
@@ -111,6 +116,21 @@ class Metrics(Collector):
             "Connected members that do not know this level.",
             value=len(self._member.gate.too_old()),
         )
+
+    def _faults(self) -> Iterator[Metric]:
+        full = GaugeMetricFamily(
+            "quorate_disk_full", "Whether a full disk makes this member refuse writes.", labels=["of"]
+        )
+        full.add_metric(["log"], not self._driver.space.has_space)
+        yield full
+        one_way = GaugeMetricFamily(
+            "quorate_peer_url_unreachable", "Whether a connected member cannot be dialled at its URL.", labels=["To"]
+        )
+        for member_id, peer in self._peers.peers.items():
+            is_settled = peer.active_since is not None and system.clock.monotonic() - peer.active_since > DIALLED_S
+            is_dialled = any(link.outgoing for link in peer.links.values())
+            one_way.add_metric([f"{member_id:x}"], is_settled and not is_dialled and bool(peer.complaints))
+        yield one_way
 
     def _healing(self) -> Iterator[Metric]:
         yield GaugeMetricFamily(
