@@ -126,6 +126,11 @@ class Metrics(Collector):
     def _disk(self) -> Iterator[Metric]:
         prefix = "etcd_disk_"
         database = self._state.store.database
+        full = GaugeMetricFamily(
+            "quorate_disk_full", "Whether a full disk makes this member refuse writes.", labels=["of"]
+        )
+        full.add_metric(["database"], self._state.space.disk_is_full)
+        yield full
         for name, text, durations in (
             ("commit", "A transaction of the database.", database.commit_seconds),
             ("snapshot", "An image of the database.", self._readers.snapshot_seconds),

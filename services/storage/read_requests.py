@@ -36,6 +36,7 @@ from quorate.wire.sockets import Channel
 from quorate.wire.v2 import Event, V2Error, Wait
 from quorate.wire.v2 import Request as V2Request
 
+DISK_FULL: Final = "quorate: the disk of this member is full"
 COUNT_OF_ONE: Final = integer_field(ranges.COUNT_TAG, 1)
 HASH_TAG: Final = b"\x10"  # in HashResponse
 
@@ -311,6 +312,8 @@ class ReadHandler:
         )
         for kind, member_id in self._state.alarms.get(rpc_pb2.NONE):
             response.errors.append(f"memberID:{member_id} alarm:{rpc_pb2.AlarmType.Name(kind)} ")  # type: ignore[arg-type]
+        if self._state.space.disk_is_full:
+            response.errors.append(DISK_FULL)
         return self._headers.at(self._store.revision) + response.SerializeToString()
 
     def defragment(self, _body: bytes) -> Defragment:
