@@ -41,6 +41,10 @@ groups:
         for: 10m
         annotations:
           summary: "the database of {{ $labels.instance }} fills {{ $value | humanizePercentage }} of its quota: compact and defragment"
+      - alert: DiskFull
+        expr: quorate_disk_full == 1
+        annotations:
+          summary: "the disk of the {{ $labels.of }} of {{ $labels.instance }} is full: this member refuses writes"
       - alert: AlarmRaised
         expr: etcd_debugging_server_alarms{job=~".*quorate.*"} > 0
         annotations:
@@ -51,7 +55,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
       - alert: CertificateEnds
-        expr: quorate_certificate_days_left < 14
+        expr: quorate_certificate_days_left < 14 unless quorate_certificate_days_left > quorate_certificate_days_valid / 3
         annotations:
           summary: "{{ $labels.file }} of {{ $labels.instance }} ends in {{ $value | humanize }} days"
       - alert: MemberHeals

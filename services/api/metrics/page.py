@@ -19,7 +19,9 @@ from prometheus_client.utils import floatToGoString
 
 from quorate.api.calls.node_view import Report
 
-SMALLEST: Final = frozenset({"process_start_time_seconds", "quorate_certificate_days_left"})
+SMALLEST: Final = frozenset(
+    {"process_start_time_seconds", "quorate_certificate_days_left", "quorate_certificate_days_valid"}
+)
 LARGEST: Final = frozenset(  # limits of each process, not shared ones; and facts that every process reports, not counts
     {
         "process_max_fds",

@@ -37,11 +37,14 @@ class Expiry(Collector):
         return []
 
     def collect(self) -> Iterator[Metric]:
-        """Days left of the first certificate to expire in each file, negative when it has expired."""
+        """Days left of the first certificate to expire in each file, negative when it has expired, and its life."""
         family = GaugeMetricFamily(
             "quorate_certificate_days_left",
             "Days until a certificate in use expires.",
             labels=["side", "file"],
+        )
+        life = GaugeMetricFamily(
+            "quorate_certificate_days_valid", "Days from its beginning to its end.", labels=["side", "file"]
         )
         now = datetime.now(UTC)
         for path in self._paths:
@@ -49,7 +52,9 @@ class Expiry(Collector):
             if certificate is not None:
                 left = certificate.not_valid_after_utc - now
                 family.add_metric([self._side, path], round(left / timedelta(days=1), 3))
-        yield family
+                valid = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+                life.add_metric([self._side, path], round(valid / timedelta(days=1), 3))
+        yield from (family, life)
 
     def warn(self, now: datetime | None = None) -> None:
         """Log a line for each certificate that expires soon or has expired."""

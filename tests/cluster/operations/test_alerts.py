@@ -10,7 +10,7 @@ from harness.nodes.cluster import quorate_cluster
 
 RULES = Path(__file__).resolve().parents[3] / "deploy" / "prometheus-rules.yml"
 MADE_BY_PROMETHEUS = {"up"}
-FUNCTIONS = {"increase", "rate", "histogram_quantile"}
+FUNCTIONS = {"increase", "unless", "rate", "histogram_quantile"}
 
 
 def test_every_metric_of_the_alerts_exists(tmp_path: Path) -> None:

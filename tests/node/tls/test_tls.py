@@ -371,7 +371,7 @@ def test_a_failed_load_is_repeated_and_the_metric_describes_what_is_served(autho
     old_context = current.context()
 
     def days_left() -> dict[str, float]:
-        (family,) = Expiry("client", files).collect()
+        family, _ = Expiry("client", files).collect()
         return {sample.labels["file"]: round(sample.value) for sample in family.samples}
 
     def refuse(*_arguments) -> None:
