@@ -95,17 +95,19 @@ class ThisNode:
         return [report.text for report in await self.reports()]
 
     async def reports(self) -> list[Report]:
-        """The metrics of the other processes. One that restarts, or is silent for STATISTICS_TIMEOUT_S, is missing."""
+        """The metrics of the other processes. One that is down, hangs, restarts, or is silent for STATISTICS_TIMEOUT_S,
+        is missing.
+        """
         ring = self._ring
         loop = asyncio.get_running_loop()
-        starts = board.starts()
+        starts, absent = board.starts(), {*board.down(), *ring.hung}
         texts: dict[str, asyncio.Future[str]] = {}  # by program
         numbers = []
         for channel in (ring.consensus, ring.storage, ring.watch, *self._other_workers.open):
-            if channel.opened:
+            part, worker = channel.peer
+            if channel.opened and (program := board.program_of(part.name.lower(), worker)) not in absent:
                 numbers.append(number := next(self._numbers))
-                part, worker = channel.peer
-                texts[board.program_of(part.name.lower(), worker)] = self._pending[number] = loop.create_future()
+                texts[program] = self._pending[number] = loop.create_future()
                 request = self._other_workers.request(number) if part is Part.API else _REQUEST_ID.pack(number)
                 channel.send(Kind.METRICS_READ, request)
         ring.flush_soon()

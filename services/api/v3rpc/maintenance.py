@@ -134,5 +134,6 @@ class Maintenance:
         for share in shares:
             status.MergeFromString(share)
         status.errors.extend(map(board.hang_message, self._ring.hung))
+        status.errors.extend(board.down_message(each) for each in board.down() if each not in board.OPTIONAL)
         status.downgradeInfo.SetInParent()  # always sent since etcd 3.6; Go clients read its fields
         return status.SerializeToString()

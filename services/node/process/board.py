@@ -17,9 +17,12 @@ from contextlib import suppress
 from typing import Final
 
 from quorate.node.places import BOARD_VARIABLE
+from quorate.wire import system
 
 NAME: Final = "quorate-board"
 HANGS: Final = "does not respond"  # the end of `hang_message`
+IS_DOWN: Final = "is not running"  # the end of `down_message`
+RESTARTS_KEPT: Final = 3
 BYTES: Final = 4096
 API_WORKERS_MAX: Final = 64
 OPTIONAL: Final = ("backup",)  # programs without which the node is healthy
@@ -34,6 +37,7 @@ _SILENT, _BEATING, _HUNG = 0, 1, 2  # the byte at the offset of a slot; the serv
 _JOINED_AT: Final = 255
 _PIDS_AT: Final = 256  # a word for each slot: the process that beats in it
 _STARTS_AT: Final = 1024  # a word for each slot: the number of processes that have beaten in it
+_TIMES_AT: Final = 2048  # RESTARTS_KEPT words for each slot: the monotonic seconds of its last starts
 
 
 class Board:
@@ -43,7 +47,8 @@ class Board:
         """Map the page of `descriptor`. Without one, the page is private to this process."""
         self.page = mmap.mmap(-1 if descriptor is None else descriptor, BYTES)
         self.pids = memoryview(self.page)[_PIDS_AT:_STARTS_AT].cast("i")
-        self.starts = memoryview(self.page)[_STARTS_AT:].cast("i")
+        self.starts = memoryview(self.page)[_STARTS_AT:_TIMES_AT].cast("i")
+        self.times = memoryview(self.page)[_TIMES_AT:].cast("I")
 
     def consume_beat(self, slot: int) -> bool:
         """Whether the service has beaten since the last call."""
@@ -87,6 +92,7 @@ def attach(service: str, worker: int) -> None:
         if program in PROGRAMS and descriptor and NAME in os.readlink(f"/proc/self/fd/{descriptor}"):  # noqa: PTH115 - no path
             _board, _slot = Board(int(descriptor)), PROGRAMS.index(program)
             _board.pids[_slot] = os.getpid()
+            _board.times[_time_at(_slot, _board.starts[_slot])] = int(system.clock.monotonic())
             _board.starts[_slot] += 1
             os.close(int(descriptor))
 
@@ -107,6 +113,37 @@ def hung() -> tuple[str, ...]:
 def starts() -> dict[str, int]:
     """How often each program was started in this node."""
     return {program: _board.starts[slot] for slot, program in enumerate(PROGRAMS) if _board.starts[slot]}
+
+
+def restarts() -> dict[str, list[int]]:
+    """The seconds since the last RESTARTS_KEPT restarts of each program that had any, the newest first."""
+    now, found = int(system.clock.monotonic()), {}
+    for program, count in starts().items():
+        if numbers := range(count - 1, 0, -1)[:RESTARTS_KEPT]:
+            found[program] = [now - _board.times[_time_at(PROGRAMS.index(program), number)] for number in numbers]
+    return found
+
+
+def _time_at(slot: int, start: int) -> int:
+    return slot * RESTARTS_KEPT + start % RESTARTS_KEPT
+
+
+def down() -> list[str]:
+    """The programs whose last process has ended."""
+    return [program for slot, program in enumerate(PROGRAMS) if _board.pids[slot] and _has_ended(_board.pids[slot])]
+
+
+def _has_ended(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except OSError as error:
+        return isinstance(error, ProcessLookupError)
+    return False
+
+
+def down_message(program: str) -> str:
+    """The sentence about a program that has ended, for the status."""
+    return f"quorate: the {program} process {IS_DOWN}"
 
 
 def hang_message(program: str) -> str:
