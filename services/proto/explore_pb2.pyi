@@ -439,6 +439,8 @@ class Answer(_message.Message):
     GRANTS_FIELD_NUMBER: _builtins.int
     FAILED_FIELD_NUMBER: _builtins.int
     NEIGHBOURS_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    HISTORY_BYTES_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     """of the store when it was asked"""
     compact_revision: _builtins.int
@@ -455,6 +457,9 @@ class Answer(_message.Message):
     """keys in the interval"""
     failed: _builtins.bool
     """the question could not be answered at all; `interrupted` is set too"""
+    bytes: _builtins.int
+    """of a usage: the sums over all children, also those that are not listed"""
+    history_bytes: _builtins.int
     @_builtins.property
     def children(self) -> _containers.RepeatedCompositeFieldContainer[Global___Child]: ...
     @_builtins.property
@@ -481,10 +486,12 @@ class Answer(_message.Message):
         grants: Global___Grants | None = ...,
         failed: _builtins.bool = ...,
         neighbours: Global___Neighbours | None = ...,
+        bytes: _builtins.int = ...,
+        history_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants", "neighbours", b"neighbours"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["children", b"children", "compact_revision", b"compact_revision", "differences", b"differences", "failed", b"failed", "grants", b"grants", "interrupted", b"interrupted", "neighbours", b"neighbours", "next", b"next", "partial", b"partial", "revision", b"revision", "searched", b"searched", "total", b"total", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "children", b"children", "compact_revision", b"compact_revision", "differences", b"differences", "failed", b"failed", "grants", b"grants", "history_bytes", b"history_bytes", "interrupted", b"interrupted", "neighbours", b"neighbours", "next", b"next", "partial", b"partial", "revision", b"revision", "searched", b"searched", "total", b"total", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

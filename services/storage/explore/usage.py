@@ -29,6 +29,9 @@ CREATE TEMP TABLE sums (path, folder, live, deleted, present, size, changes, PRI
 _PIECE_END: Final = (
     "SELECT max(id) FROM (SELECT id FROM history WHERE id > :behind AND id < :end ORDER BY id LIMIT :piece)"
 )
+_TOTALS: Final = (
+    "SELECT coalesce(sum(changes), 0), coalesce(sum(present), 0), coalesce(sum(size - present), 0) FROM sums"
+)
 _LARGEST: Final = "SELECT * FROM sums ORDER BY size DESC, path LIMIT ?"
 # For each child: the sum over its records minus the sum over the records they superseded. The rest is the present.
 _PIECE: Final = """
@@ -104,7 +107,7 @@ def _sum_up(connection: sqlite3.Connection, statement: str, values: dict[str, ob
 
 
 def _add_largest(connection: sqlite3.Connection, found: explore.Answer) -> None:
-    (found.searched,) = connection.execute("SELECT coalesce(sum(changes), 0) FROM sums").fetchone()
+    found.searched, found.bytes, found.history_bytes = connection.execute(_TOTALS).fetchone()
     budget = Budget(0, CHILDREN_MAX)
     for path, folder, live, deleted, present, size, changes in connection.execute(_LARGEST, (budget.items,)):
         sizes = {"bytes": present, "history_bytes": size - present}

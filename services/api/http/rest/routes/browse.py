@@ -120,6 +120,8 @@ class Usage(Model):
     complete: bool = Field(
         description="Whether the figures are complete. Otherwise, the limit of 30 seconds was reached."
     )
+    bytes: int = Field(description="Of all current values below the prefix, also in children that are not listed.")
+    history_bytes: int = Field(description="The same for old versions.")
     children: list[Share] = Field(description="Folders and keys, the largest first.")
 
 
@@ -336,7 +338,14 @@ async def read_usage(store: Reader, prefix: Prefix, delimiter: Delimiter = "/") 
         )
         async for child in store.budget.paced(answer.children)
     ]
-    return Usage(revision=answer.revision, partial=answer.partial, complete=not answer.interrupted, children=shares)
+    return Usage(
+        revision=answer.revision,
+        partial=answer.partial,
+        complete=not answer.interrupted,
+        bytes=answer.bytes,
+        history_bytes=answer.history_bytes,
+        children=shares,
+    )
 
 
 @router.get("/hot", summary="List the most written keys", response_model_exclude_none=True)
