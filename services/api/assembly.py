@@ -20,7 +20,7 @@ from quorate.api.calls.ring import Ring
 from quorate.api.calls.stamps import Stamper
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.api.calls.watches import Watches
-from quorate.api.clients.desk import Desk
+from quorate.api.clients.desk import Desk, Fields
 from quorate.api.concurrency.election import Election
 from quorate.api.concurrency.lock import Lock
 from quorate.api.concurrency.recipes import Recipes
@@ -171,7 +171,15 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
     gateway = Gateway(calls, message_bytes_max) if config.enable_grpc_gateway else None
     other_workers = OtherWorkers(ring, lifecycle.worker_number(), config.api_workers, lambda: metrics().text())
     this_node = ThisNode(ring, calls, other_workers)
-    desk = Desk(ring, calls, this_node, server.clients, lifecycle.worker_number(), config.api_workers)
+
+    async def examine(may_manage: bool | None) -> tuple[Fields, list[Fields]]:
+        from quorate.api import checkup
+
+        is_open = config.enable_v2 and await checkup.if_available(v2_is_open())
+        viewer = checkup.Viewer(True, may_manage, calls.callers.state.enabled, bool(is_open))
+        return await checkup.examine(this_node, config, await checkup.basis(this_node), viewer)
+
+    desk = Desk(ring, calls, this_node, server.clients, lifecycle.worker_number(), config.api_workers, examine)
     Sampler(ring, lifecycle.worker_number())
     if config.enable_v2 and lifecycle.worker_number() == 0:
         warn_of_v2(ring, calls)

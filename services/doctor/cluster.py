@@ -1,293 +1,248 @@
-"""Merges the reports of all members into one list of findings, each with its next commands. Pure, apart from
-`read_report`. `quoratectl doctor` and /v1/doctor both use it.
+"""Merges the reports of all members into one list of findings, each with its next commands.
 
-A member judges its own state (`api/http/rest/findings.py`). The rules here need a view from outside: silent members,
-the majority, clocks, versions, and the certificates of all processes.
+A member judges its own state (`member.py`), and each of its findings appears here. The further rules need a view from
+outside: silent members, links, the majority, clocks and versions.
 """
 
 from __future__ import annotations
 
-import re
-import shlex
-import time
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
-from pathlib import PurePosixPath
-from typing import Any, Final, Protocol
+from collections.abc import Iterator
+from dataclasses import asdict
+from typing import Final
+from urllib.parse import urlsplit
 
-Answer = dict[str, Any]
+from quorate.doctor import backup, cures, samples, space
+from quorate.doctor.findings import Answer, Facts, Finding, has_fault, name_of, worst_first
+from quorate.doctor.member import certificates
+from quorate.doctor.shell import quote, remarked, unknown
+from quorate.doctor.survey import Case, Report, Survey, address
 
-LEVELS: Final = ("bad", "warning", "good", "note")
-FAULTS: Final = LEVELS[:2]
 CLOCK_APART_S: Final = 2.0  # the Date header has whole seconds
-CERTIFICATE_DAYS: Final = 14  # as the alert in deploy/prometheus-rules.yml
-OF_ONE_MEMBER: Final = frozenset({"slow-disk", "free-space", "hang", "v2-open"})
-JUDGED_HERE: Final = frozenset({"well", "unchecked", "no-leader", "unreached"})
-_CERTIFICATE: Final = re.compile(r'^quorate_certificate_days_left\{.*file="((?:[^"\\]|\\.)*)".*\} (\S+)$', re.MULTILINE)
+JUDGED_HERE: Final = frozenset({"well", "no-leader", "unreached", "peer-url", *space.TYPES})
+OF_ALL: Final = frozenset({"corrupt", "behind", "learner", "too-old", "alone", "open", *backup.CURES})  # appear once
+EXPLAINS_NO_LEADER: Final = ("down", "hang", "healing")
 
 
-@dataclass(frozen=True, slots=True)
-class Report:
-    """The answers of one member."""
-
-    endpoint: str
-    status: Answer  # of /v1/status
-    members: list[Answer]  # of /v1/members
-    metrics: str = ""
-    clock_s: tuple[float, float] | None = None  # bounds of its clock minus ours
-
-    @property
-    def name(self) -> str:
-        return str(self.status["name"] or self.status["member"])
-
-
-@dataclass(frozen=True, slots=True)
-class Advice:
-    """A finding, and the commands for it in their order. A remark follows a `#`."""
-
-    level: str
-    type: str
-    text: str
-    commands: list[str] = field(default_factory=list)
-    facts: dict[str, str | int | float] = field(default_factory=dict)  # the names and figures, for translations
-
-
-@dataclass(frozen=True, slots=True)
-class Survey:
-    """The reports of at least one member, and the reason of each endpoint that gave none."""
-
-    reports: Sequence[Report]
-    failures: dict[str, str]
-    flags: Sequence[str] = ()  # that further calls of quoratectl need
-
-    @property
-    def best(self) -> Report:
-        """The report with the newest view of the cluster: the leader's, if there is one."""
-
-        def rank(report: Report) -> tuple[bool, bool, int, int]:
-            status = report.status
-            return "leader" in status, status.get("leader") == status["member"], status["term"], status["revision"]
-
-        return max(self.reports, key=rank)
-
-    def report_of(self, member: Answer) -> Report | None:
-        return next((report for report in self.reports if report.status["member"] == member["id"]), None)
-
-    def ctl(self, *words: str, at: Report | None = None) -> str:
-        return shlex.join(["quoratectl", "--endpoints", (at or self.best).endpoint, *self.flags, *words])
-
-
-class Source(Protocol):
-    """The client port of one member."""
-
-    def get(self, path: str) -> Answer:
-        """The answer of a route below /v1."""
-
-    def metrics(self, endpoint: str) -> tuple[str, float | None]:
-        """The text of /metrics and the Unix time of its Date header; empty and None if the request fails."""
-
-
-class Foreign(Exception):
-    """Another program answers at an endpoint."""
-
-
-def read_report(source: Source, endpoint: str) -> Report:
-    """Ask one member. Raises Foreign, and the errors of the source."""
-    status, members = source.get("/status"), source.get("/members").get("members")
-    if members is None or "findings" not in status:
-        raise Foreign("the answer is not one of Quorate")
-    before = time.time()
-    metrics, date = source.metrics(endpoint)
-    clock_s = None if date is None else (date - time.time(), date + 1 - before)
-    return Report(endpoint, status, members, metrics, clock_s)
-
-
-def diagnose(survey: Survey) -> list[Advice]:
+def diagnose(survey: Survey) -> list[Finding]:
     """All findings, the worst first."""
-    found = [*_quorum(survey), *_absent(survey), *_reported(survey), *_clocks(survey), *_certificates(survey)]
-    found += [*_versions(survey), *_backup(survey)]
-    if not any(each.level in FAULTS for each in found):
-        names = _names(survey.reports)
-        found.append(Advice("good", "well", f"all is well: {names} answered", facts={"members": names}))
-    return sorted(found, key=lambda each: LEVELS.index(each.level))
+    found = [*_quorum(survey), *_members(survey), *_strangers(survey), *space.advise(survey), *_reported(survey)]
+    found += [*_clocks(survey), *_versions(survey), *backup.compare(survey)]
+    if not has_fault(found) and not any(report.has("unchecked") for report in survey.reports):
+        names = survey.names(survey.reports)
+        found.append(Finding("good", "well", f"all is well: {names} answered", {"members": names}))
+    return worst_first(found)
 
 
-def _quorum(survey: Survey) -> Iterator[Advice]:
+def _quorum(survey: Survey) -> Iterator[Finding]:
     if "leader" in survey.best.status:
         for report in survey.reports:
-            if "leader" not in report.status:
-                text = f"{report.name} knows no leader, but the others have one: check its peer port and its log"
-                yield Advice("bad", "cut-off", text, facts={"member": report.name})
+            if "leader" not in report.status and not report.has(*EXPLAINS_NO_LEADER):
+                text = (
+                    f"{survey.name(report)} knows no leader, but the others have one: check its peer port and its log"
+                )
+                yield Finding("bad", "cut-off", text, {"member": survey.name(report)})
         return
     voters = [member for member in survey.best.members if not member["learner"]]
-    running = sum(survey.report_of(member) is not None or bool(member.get("connected")) for member in voters)
+    running = sum(_may_vote(survey, member) for member in voters)
     needed = len(voters) // 2 + 1
     text = f"there is no leader, so nothing can be written: {running} of {len(voters)} voters answer"
-    facts: dict[str, str | int | float] = {"running": running, "voters": len(voters)}
+    facts: Facts = {"running": running, "voters": len(voters)}
     if running >= needed or not voters:
-        yield Advice("bad", "no-leader", f"{text}; check the peer ports and the logs", [survey.ctl("doctor")], facts)
-        return
+        yield Finding("bad", "no-leader", f"{text}; check the peer ports and the logs", facts, [survey.ctl("doctor")])
+    else:
+        text += f", and {needed} are needed. Start the others. Only if they are lost for good, stop all survivors and"
+        yield _without_majority(survey, text, facts | {"needed": needed})
+
+
+def _may_vote(survey: Survey, member: Answer) -> bool:
+    if (report := survey.report_of(member)) is not None:
+        return not any(finding["facts"].get("lost") == "log" for finding in report.status["findings"])
+    return bool(member.get("connected")) or not survey.refusing.isdisjoint(member["client_urls"])
+
+
+def _without_majority(survey: Survey, text: str, facts: Facts) -> Finding:
+    """The way that loses least: the newest survivor, or the backup if it is newer."""
     newest = max(survey.reports, key=lambda report: int(report.status["revision"]))
-    text += (
-        f", and {needed} are needed. Start the others. Only if they are lost for good, stop all survivors and "
-        f"recover; {newest.name} has the highest revision, {newest.status['revision']}"
-    )
-    facts |= {"needed": needed, "newest": newest.name, "revision": newest.status["revision"]}
-    yield Advice("bad", "no-majority", text, ["quorateutl recover DATA_DIR  # on each survivor; only compares"], facts)
+    name, revision = survey.name(newest), newest.status["revision"]
+    source, saved = backup.newest(survey) or (None, 0)
+    facts |= {"newest": name, "revision": revision, "backup_revision": saved}
+    if source is not None and saved > revision:
+        text += (
+            f" restore the backup: it has revision {saved} and {name} only {revision}, so `recover` would lose "
+            f"{saved - revision:,} more. Writes after the backup's revision are lost either way"
+        )
+        remark = f"on {name}. Start it with this --data-dir and --initial-cluster, then the others empty with --join"
+        command = remarked(backup.restore(source, *_founder(survey, newest)), remark)
+        return Finding("bad", "no-majority", text, facts | {"cause": "restore", "lost": saved - revision}, [command])
+    text += f" recover; {name} has the highest revision, {revision}, and later writes are lost"
+    commands = [_recover(survey, report) for report in survey.reports]
+    if source is not None and saved:
+        text += f". The backup is not newer: it has revision {saved}"
+    elif source is not None:
+        text += ". The backup may be newer: list it first, and restore it if it is"
+        facts["cause"] = "compare"
+        commands.insert(0, backup.restore(source, "--list"))
+    return Finding("bad", "no-majority", text, facts, commands)
 
 
-def _absent(survey: Survey) -> Iterator[Advice]:
+def _founder(survey: Survey, report: Report) -> list[str]:
+    """The flags that make this member the only one of a restored cluster."""
+    member = survey.member_of(report)
+    if member is None or not member["name"]:
+        return ["${MEMBER_FLAGS:?}"]
+    name, urls = member["name"], member["peer_urls"]
+    flags = {
+        "name": name,
+        "data-dir": f"{report.setting('data_dir') or member['id']}.restored",
+        "initial-cluster": ",".join(f"{name}={url}" for url in urls),
+        "initial-advertise-peer-urls": ",".join(urls),
+    }
+    return [quote(f"--{flag}={value}") for flag, value in flags.items()]
+
+
+def _recover(survey: Survey, report: Report) -> str:
+    log = f" --wal-dir {report.word('wal_dir')}" if report.setting("wal_dir") else ""
+    return remarked(f"quorateutl recover {report.word('data_dir')}{log}", f"on {survey.name(report)}, only compares")
+
+
+def _members(survey: Survey) -> Iterator[Finding]:
+    for member in survey.best.members:
+        if (report := survey.report_of(member)) is None:
+            yield _absent(survey, member)
+        elif not report.has(*EXPLAINS_NO_LEADER) or "leader" in report.status:
+            yield from _links(survey, member, report)
+
+
+def _views(survey: Survey, member: Answer) -> list[tuple[Report, Answer]]:
+    """The entry of a member in the list of each other one."""
+    others = (report for report in survey.reports if report.id != member["id"])
+    return [(report, each) for report in others for each in report.members if each["id"] == member["id"]]
+
+
+def _links(survey: Survey, member: Answer, report: Report) -> Iterator[Finding]:
+    name, urls, views = name_of(member), ",".join(member["peer_urls"]), _views(survey, member)
+    facts: Facts = {"member": name, "urls": urls}
+    if by := survey.names([other for other, view in views if view.get("connected") is False]):
+        text = f"{name} runs, but is not reached by {by} at {urls}: check the firewall and the peer certificates"
+        yield Finding("warning", "unreached", text, facts | {"by": by})
+    if by := survey.names([other for other, view in views if view.get("unreachable")]):
+        text = (
+            f"{name} is not reached at its peer URL {urls} by {by}. It depends on its own connections, "
+            "and cannot get a snapshot: open the port, or correct the URL here and in its flags"
+        )
+        listening = _reachable(report, member)
+        update = f"{survey.ctl('member', 'update', member['id'])} --peer-urls="
+        is_wrong = listening != urls and not any(
+            view.get("connected") and not view.get("unreachable") for _, view in views
+        )
+        commands = [update + (quote(listening) if listening else unknown("PEER_URL"))] if is_wrong else []
+        yield Finding("warning", "peer-url", text, facts | {"by": by}, commands)
+
+
+def _reachable(report: Report, member: Answer) -> str:
+    """The URL at which a member listens for peers, with the host of its client URL. Empty if that is uncertain."""
+    listening = report.setting("listen_peer_urls")
+    if not listening or "," in listening or not member["client_urls"]:
+        return ""
+    peer, client = urlsplit(listening), urlsplit(member["client_urls"][0])
+    if peer.hostname == client.hostname:
+        return listening
+    is_everywhere = peer.hostname in ("0.0.0.0", "::")  # noqa: S104 - compared, not bound
+    if is_everywhere and client.hostname not in ("localhost", "127.0.0.1", "::1", peer.hostname):
+        return f"{peer.scheme}://{client.netloc.rpartition(':')[0]}:{peer.netloc.rpartition(':')[2]}"
+    return ""
+
+
+def _absent(survey: Survey, member: Answer) -> Finding:
+    best, name, urls = survey.best, name_of(member), ",".join(member["peer_urls"])
+    reason = next((f" ({survey.failures[url]})" for url in member["client_urls"] if url in survey.failures), "")
+    connected = [report for report, view in _views(survey, member) if view.get("connected")]
+    by = survey.names(connected or [best])
+    facts: Facts = {"member": name, "by": by, "urls": urls, "reason": reason}
+    if connected:
+        return _unexamined(survey, member, facts)
+    if not survey.refusing.isdisjoint(member["client_urls"]):
+        text = (
+            f"{name} runs, but is not reached by {by} at {urls}: check its log, the firewall and the peer certificates"
+        )
+        return Finding("warning", "unreached", text, facts, [survey.shell.ctl(member["client_urls"][0], "doctor")])
+    if "leader" not in best.status or not urls:  # a caller without a login sees no addresses
+        return Finding("warning", "silent", f"{name} does not answer{reason}: start it", facts)
+    if not member["name"]:
+        text = f"{name} was added at {urls} and never started: start it, or remove it"
+        return Finding("warning", "unstarted", text, facts, [survey.ctl("member", "remove", member["id"])])
+    text = f"{name} does not answer{reason}: start it, or replace it if it is lost for good"
+    return Finding("warning", "silent", text, facts, [cures.replacement(survey, member)])
+
+
+def _unexamined(survey: Survey, member: Answer, facts: Facts) -> Finding:
+    name, urls = name_of(member), member["client_urls"]
+    text = f"{name} is connected to {facts['by']}, but gave no report{facts['reason']}"
+    if not urls or not survey.refusing.isdisjoint(urls):
+        commands = [survey.shell.ctl(url, "doctor") for url in urls[:1]]
+        return Finding("warning", "unexamined", f"{text}: give its address to `quoratectl doctor`", facts, commands)
+    command = remarked(cures.supervisorctl(name, "api", "restart"), f"on {name}, if its api is down or hangs")
+    return Finding("warning", "unexamined", f"{text}: check its api process and its client URL", facts, [command])
+
+
+def _strangers(survey: Survey) -> Iterator[Finding]:
     best = survey.best
-    for member in best.members:
-        name, is_reached = _name(member), member.get("connected")
-        facts: dict[str, str | int | float] = {"member": name, "by": best.name, "urls": ",".join(member["peer_urls"])}
-        if survey.report_of(member) is not None:
-            if is_reached is False:
-                text = f"{name} runs, but {best.name} does not reach it at {','.join(member['peer_urls'])}"
-                yield Advice("warning", "unreached", f"{text}: check the firewall and the peer certificates", [], facts)
-            continue
-        reason = next((f" ({survey.failures[url]})" for url in member["client_urls"] if url in survey.failures), "")
-        facts["reason"] = reason
-        if is_reached:
-            text = f"{name} is connected to {best.name}, but was not examined{reason}"
-            yield Advice("warning", "unexamined", f"{text}: give its address to `quoratectl doctor`", [], facts)
-        elif "leader" not in best.status:
-            yield Advice("warning", "silent", f"{name} does not answer{reason}: start it", [], facts)
-        elif not member["name"]:
-            text = f"{name} was added at {','.join(member['peer_urls'])} and never started: start it, or remove it"
-            yield Advice("warning", "unstarted", text, [survey.ctl("member", "remove", member["id"])], facts)
-        else:
-            words = ["quorate", f"--name={name}", _join(best), f"--replace={name}"]
-            command = f"{shlex.join(words)} …  # with its URLs and an empty data directory"
-            text = f"{name} does not answer{reason}: start it, or replace it if it is lost for good"
-            yield Advice("warning", "silent", text, [command], facts)
-    listed = {url.partition("://")[2] for member in best.members for url in member["client_urls"]}
+    listed = {address(url) for member in best.members for url in member["client_urls"]}
     for endpoint, reason in survey.failures.items():
-        if endpoint.rpartition("://")[2] not in listed:
-            yield Advice("warning", "endpoint", f"the endpoint {endpoint} gave no report ({reason})")
-    known = {member["id"] for member in best.members}
+        if address(endpoint) not in listed:
+            yield Finding("warning", "endpoint", f"the endpoint {endpoint} gave no report ({reason})")
     for report in survey.reports:
-        if known and report.status["member"] not in known:
-            text = f"{report.name} at {report.endpoint} is no member of the cluster of {best.name}"
-            facts = {"member": report.name, "endpoint": report.endpoint, "by": best.name}
-            yield Advice("bad", "stranger", f"{text}: stop it, or correct --endpoints", [], facts)
+        if best.members and report.id and survey.member_of(report) is None and not report.has("healing"):
+            name, by = survey.name(report), survey.name(best)
+            text = f"{name} at {report.endpoint} is no member of the cluster of {by}: stop it, or correct --endpoints"
+            yield Finding("bad", "stranger", text, {"member": name, "endpoint": report.endpoint, "by": by})
 
 
-def _reported(survey: Survey) -> Iterator[Advice]:
+def _reported(survey: Survey) -> Iterator[Finding]:
     """The members' own findings. One about the cluster appears once."""
-    seen: set[tuple[str, str | None, str]] = set()
+    seen: set[tuple[object, ...]] = set()
     for report in (survey.best, *survey.reports):
-        for finding in report.status["findings"]:
-            kind, is_own = finding["type"], finding["type"] in OF_ONE_MEMBER
-            subject = kind, finding["facts"].get("member"), report.endpoint if is_own else ""
-            if kind not in JUDGED_HERE and subject not in seen:
-                seen.add(subject)
-                if kind == "no-space":  # its commands cure the lesser finding too
-                    seen.add(("quota", None, ""))
-                text = f"{report.name}: {finding['text']}" if is_own else finding["text"]
-                facts = finding["facts"] | ({"at": report.name} if is_own else {})
-                yield Advice(finding["level"], kind, text, _commands(survey, report, finding), facts)
+        name, findings = survey.name(report), report.status["findings"]
+        if not report.has("certificate"):  # older releases show their certificates only as metrics
+            findings = [*findings, *map(asdict, certificates(samples.read([report.metrics])))]
+        for finding in findings:
+            kind, text, facts = finding["type"], finding["text"], finding["facts"]
+            subject = (kind, facts.get("member")) if kind in OF_ALL else (kind, text, report.endpoint)
+            if kind in JUDGED_HERE or subject in seen or (kind == "learner" and not _may_be_promoted(survey, facts)):
+                continue
+            seen.add(subject)
+            commands = cures.CURES[kind](Case(survey, report, facts)) if kind in cures.CURES else []
+            if kind not in OF_ALL:
+                text, facts = (
+                    f"{name}: {text}",
+                    {**({"member": name} if kind == "certificate" else {}), **facts, "at": name},
+                )
+            yield Finding(finding["level"], kind, text, facts, commands)
 
 
-def _commands(survey: Survey, report: Report, finding: Answer) -> list[str]:
-    compaction = f"{survey.ctl('compaction', str(report.status['revision']))}  # drops all history"
-    match finding["type"]:
-        case "no-space":
-            return [compaction, survey.ctl("defrag", "--cluster"), survey.ctl("alarm", "disarm")]
-        case "quota":
-            return [compaction, survey.ctl("defrag", "--cluster")]
-        case "free-space":
-            return [survey.ctl("defrag", at=report)]
-        case "corrupt":
-            return [survey.ctl("alarm", "list"), survey.ctl("endpoint", "hashkv", "--cluster")]
-        case "slow-disk" if report.status.get("leader") == report.status["member"]:
-            return [survey.ctl("move-leader", other, at=report) for other in _fast_voters(survey)[:1]]
-        case "learner":
-            learners = (each for each in report.members if _name(each) == finding["facts"]["member"])
-            return [survey.ctl("member", "promote", each["id"]) for each in learners]
-        case "backup-old" | "backup-fails":
-            return [f"{survey.ctl('backup', 'now')}  # when the target works again"]
-        case "backup-damaged":
-            return [survey.ctl("backup", "now"), survey.ctl("backup", "verify")]
-        case "alone":
-            return [f"quorate {shlex.quote(_join(report))} …  # on two more machines"]
-        case _:
-            return []
+def _may_be_promoted(survey: Survey, facts: Facts) -> bool:
+    """Whether a learner runs, is reached by all, and does not heal: a member that heals gets its vote by itself."""
+    member = next((each for each in survey.best.members if name_of(each) == facts["member"]), None)
+    if member is None or (report := survey.report_of(member)) is None or report.has(*EXPLAINS_NO_LEADER):
+        return False
+    return not any(view.get("unreachable") or view.get("connected") is False for _, view in _views(survey, member))
 
 
-def _fast_voters(survey: Survey) -> list[str]:
-    return [
-        member["id"]
-        for member in survey.best.members
-        if not member["learner"]
-        and (report := survey.report_of(member))
-        and all(finding["type"] != "slow-disk" for finding in report.status["findings"])
-    ]
-
-
-def _clocks(survey: Survey) -> Iterator[Advice]:
-    clocks = [(report.clock_s, report.name) for report in survey.reports if report.clock_s]
+def _clocks(survey: Survey) -> Iterator[Finding]:
+    clocks = [(report.clock_s, survey.name(report)) for report in survey.reports if report.clock_s]
     if not clocks:
         return
     ahead_s, fast = max((bounds[0], name) for bounds, name in clocks)
     behind_s, slow = min((bounds[1], name) for bounds, name in clocks)
     if ahead_s - behind_s >= CLOCK_APART_S:
         text = f"the clock of {fast} is at least {ahead_s - behind_s:,.0f} s ahead of the clock of {slow}"
-        command = f"timedatectl set-ntp true  # on {fast} and {slow}"
-        yield Advice(
-            "warning", "clock", text, [command], {"member": fast, "slow": slow, "seconds": round(ahead_s - behind_s)}
-        )
+        facts: Facts = {"member": fast, "slow": slow, "seconds": round(ahead_s - behind_s)}
+        yield Finding("warning", "clock", text, facts, [remarked("timedatectl set-ntp true", f"on {fast} and {slow}")])
 
 
-def _certificates(survey: Survey) -> Iterator[Advice]:
-    for report in survey.reports:
-        for file, text in dict(_CERTIFICATE.findall(report.metrics)).items():
-            if (days := float(text)) < CERTIFICATE_DAYS:
-                level, end = ("bad", "has expired") if days <= 0 else ("warning", f"expires in {days:.1f} days")
-                path = PurePosixPath(file)
-                words = ["quorateutl", "cert", "renew", str(path.parent), path.stem]
-                command = f"{shlex.join(words)}  # where the key of the CA is; for the CA itself see rotation.md"
-                yield Advice(
-                    level,
-                    "certificate",
-                    f"{report.name}: the certificate {file} {end}",
-                    [command],
-                    {"member": report.name, "file": file, "days": round(days, 1)},
-                )
-
-
-def _versions(survey: Survey) -> Iterator[Advice]:
-    versions = {_name(each): each["version"] for one in survey.reports for each in one.members if "version" in each}
+def _versions(survey: Survey) -> Iterator[Finding]:
+    versions = {name_of(each): each["version"] for one in survey.reports for each in one.members if "version" in each}
     if len(set(versions.values())) > 1:
         listed = ", ".join(f"{name} has {version}" for name, version in sorted(versions.items()))
-        yield Advice(
-            "warning",
-            "versions",
-            f"the releases differ ({listed}): upgrade the older ones, one at a time",
-            [],
-            {"listed": listed},
-        )
-
-
-def _backup(survey: Survey) -> Iterator[Advice]:
-    without = [report for report in survey.reports if "backup_age_s" not in report.status]
-    if len(without) == len(survey.reports):
-        text = "there is no continuous backup: set --backup-to on all members, or save backups yourself"
-        yield Advice("note", "no-backup", text, [survey.ctl("snapshot", "save", "backup.db")])
-    elif without:
-        text = f"{_names(without)} cannot take over the continuous backup: set --backup-to on all members"
-        yield Advice("warning", "backup-partial", text, [], {"member": _names(without)})
-
-
-def _join(report: Report) -> str:
-    """The flag for a new member. The advertised URL has a scheme, and other machines reach it."""
-    urls = (url for each in report.members if each["id"] == report.status["member"] for url in each["client_urls"])
-    return f"--join={next(urls, report.endpoint)}"
-
-
-def _name(member: Answer) -> str:
-    return str(member["name"] or member["id"])
-
-
-def _names(reports: Sequence[Report]) -> str:
-    return ", ".join(sorted(report.name for report in reports))
+        text = f"the releases differ ({listed}): upgrade the older ones, one at a time"
+        yield Finding("warning", "versions", text, {"listed": listed})

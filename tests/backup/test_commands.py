@@ -9,9 +9,9 @@ import pytest
 from click.testing import CliRunner
 
 from harness.programs import reference
-from quorate.api.http.rest import findings
 from quorate.backup.encryption import Keys
 from quorate.ctl import quorateutl
+from quorate.doctor.backup import of_backup
 from quorate.node.backup_state import State
 from quorate.node.backups import Bucket, address_of, secret_keys
 from quorate.node.settings import flags, validation
@@ -171,4 +171,4 @@ def test_a_file_without_a_key_is_refused_and_not_quoted(tmp_path, content):
     ],
 )
 def test_findings(state, age_s, kinds):
-    assert kinds == [finding.type for finding in findings.of_backup(state, age_s)]
+    assert kinds == [finding.type for finding in of_backup(state, age_s)]

@@ -1,4 +1,5 @@
-"""Carries out an operator's requests about clients on all members: list, disconnect, limit.
+"""Carries out an operator's requests about clients on all members: list, disconnect, limit. It also fetches a member's
+report for the doctor.
 
 A question goes through consensus to every api worker of every member, this one included (`consensus.cluster.workers`).
 Each worker answers for itself and says how many workers its member has. The caller's permission is checked before, on
@@ -9,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import astuple, dataclass, field
 from itertools import count
@@ -35,10 +36,24 @@ from quorate.wire.messages import CLIENTS, ClusterOp, Kind, Part
 log = logs.named("api")
 
 ANSWER_S: Final = 2.0
+EXAMINED_S: Final = 10.0  # a member waits five seconds for the metrics of a silent process
+EXAMINERS: Final = 2  # the first workers answer for the member, so that one may be down
+EXAMINATIONS_MAX: Final = 16  # at a time; each worker of another member asks for one
 ROWS_MAX: Final = 1_000  # of one worker's answer, with about 150 bytes each
 _HEAD: Final = Struct("<Q?")  # number of the question, whether this is an answer; then JSON
 
 Fields = dict[str, Any]
+
+
+Examine = Callable[[bool | None], Awaitable[tuple[Fields, list[Fields]]]]  # by whether the caller may manage
+
+
+class Examined(NamedTuple):
+    """The answers of /v1/status and /v1/members at another member."""
+
+    status: Fields
+    members: list[Fields]
+    clock_s: tuple[float, float]  # bounds of its clock minus ours
 
 
 class Target(NamedTuple):
@@ -81,7 +96,11 @@ class Answers:
 class Desk:
     """This is api worker `worker` of `workers`."""
 
-    def __init__(self, ring: Ring, calls: Calls, node: ThisNode, clients: Clients, worker: int, workers: int) -> None:
+    def __init__(
+        self, ring: Ring, calls: Calls, node: ThisNode, clients: Clients, worker: int, workers: int, examine: Examine
+    ) -> None:
+        self._examine = examine
+        self._examinations: set[asyncio.Task[None]] = set()
         self._ring = ring
         self._calls = calls
         self._node = node
@@ -117,6 +136,43 @@ class Desk:
     async def disconnect(self, target: Target, by: str) -> list[Answers]:
         """Close the connections of some clients on each member. `by` is for the log. Raises CallFailed."""
         return await self._ask({"close": target, "by": by})
+
+    async def examine(self, member_id: int, may_manage: bool | None) -> Examined | None:
+        """The state of a member for an identified caller. None if the member is silent or too old."""
+        answer: asyncio.Future[Examined | None] = asyncio.get_running_loop().create_future()
+        number, asked_at = next(self._numbers), system.clock.time()
+
+        def receive(sender: int, fields: Fields) -> None:
+            if sender != member_id or answer.done():
+                return
+            if "status" not in fields:
+                answer.set_result(None)
+                return
+            clock_s = fields["ended_at"] - system.clock.time(), fields["began_at"] - asked_at
+            answer.set_result(Examined(fields["status"], fields["members"], clock_s))
+
+        self._pending[number] = receive
+        try:
+            self._send(member_id, _HEAD.pack(number, False), {"examine": may_manage})
+            return await asyncio.wait_for(answer, EXAMINED_S)
+        except TimeoutError:
+            return None
+        finally:
+            del self._pending[number]
+
+    async def _report(self, member_id: int, number: int, may_manage: bool | None) -> None:
+        fields: Fields = {"began_at": system.clock.time()}
+        with suppress(CallFailed):
+            fields["status"], fields["members"] = await self._examine(may_manage)
+        self._send(member_id, _HEAD.pack(number, True), fields | {"ended_at": system.clock.time()})
+
+    def _on_question(self, member_id: int, number: int, question: Fields) -> None:
+        if "examine" not in question:
+            self._send(member_id, _HEAD.pack(number, True), self._answer(question))
+        elif self._place["worker"] < EXAMINERS and len(self._examinations) < EXAMINATIONS_MAX:
+            task = asyncio.ensure_future(self._report(member_id, number, question["examine"]))
+            self._examinations.add(task)
+            task.add_done_callback(self._examinations.discard)
 
     async def _ask(self, question: Fields) -> list[Answers]:
         members = await self._members()
@@ -165,7 +221,7 @@ class Desk:
         try:
             number, is_answer = _HEAD.unpack_from(body, CLIENTS.size)
             if not is_answer:
-                self._send(member_id, _HEAD.pack(number, True), self._answer(json.loads(text)))
+                self._on_question(member_id, number, json.loads(text))
             elif number in self._pending:
                 self._pending[number](member_id, json.loads(text))
         except (StructError, ValueError, TypeError, LookupError, ArithmeticError, RecursionError) as error:

@@ -11,8 +11,9 @@ export const SIGNS = { bad: "✕", warning: "!", note: "i", good: "✓" };
 export const sentence = ({ type, text, facts }) => t(`finding.${type}`, facts, facts?.member || facts?.at ? text : text[0].toUpperCase() + text.slice(1));
 
 function advice(finding) {
-  const translated = t(`advice.${finding.type}`, finding.facts, "") || sentence(finding);
-  return finding.facts.at && translated !== finding.text ? `${finding.facts.at}: ${translated}` : translated;
+  const { type, facts } = finding;
+  const translated = t(`advice.${type}${facts.cause ? `.${facts.cause}` : ""}`, facts, "") || sentence(finding);
+  return facts.at && translated !== finding.text ? `${facts.at}: ${translated}` : translated;
 }
 
 const isFault = (finding) => ["bad", "warning"].includes(finding.level);

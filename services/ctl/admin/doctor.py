@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
+from pathlib import Path
+from typing import Final
 
 from quorate.ctl.commands import command
 from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
@@ -15,7 +19,14 @@ from quorate.ctl.output.printers import line
 from quorate.ctl.output.visible import sentence
 from quorate.ctl.rest_calls import Rest, check_format
 from quorate.ctl.settings import Settings, credentials
-from quorate.doctor.cluster import FAULTS, Foreign, Report, Survey, diagnose, read_report
+from quorate.doctor import space
+from quorate.doctor.cluster import diagnose
+from quorate.doctor.findings import Answer, has_fault
+from quorate.doctor.shell import FILES, REMARK, ROOT, Shell, quote, variable_of
+from quorate.doctor.survey import Foreign, Report, Survey, address, read_report
+
+USAGE_S: Final = 30.0  # the limit of /v1/usage
+OPENSSL_PLACE: Final = re.compile(r" ?\(_ssl\.c:\d+\)|_ssl\.c:\d+: ")
 
 
 @command("")
@@ -36,27 +47,30 @@ def doctor(settings: Settings, words: tuple[str, ...]) -> None:
     else:
         rows = [[each.level, sentence(each.text), sentence("; ".join(_bare(each.commands)))] for each in found]
         show(settings, {"findings": [asdict(each) for each in found]}, ["level", "finding", "next"], rows)
-    if found[0].level in FAULTS:
+    if has_fault(found):
         raise Failure("")
 
 
 def _bare(commands: Iterable[str]) -> list[str]:
-    return [text.partition("  # ")[0] for text in commands]
+    return [text.partition(REMARK)[0] for text in commands]
 
 
 def _survey(settings: Settings) -> Survey:
     """Query the endpoints, then the members that they list."""
     user, _ = credentials(settings.user, settings.password, settings.prompt)  # prompts before the threads start
-    reports: dict[str, Report] = {}  # by member id
+    reports: dict[str, Report] = {}  # by member id, or by endpoint if the member knows none
     failures: dict[str, str] = {}
+    refusing: set[str] = set()
 
     def query(endpoints: list[str]) -> None:
         with ThreadPoolExecutor(len(endpoints) or 1) as threads:
             for endpoint, answer in zip(endpoints, threads.map(partial(_report, settings), endpoints), strict=True):
                 if isinstance(answer, Failure):
-                    failures[endpoint] = answer.text.removeprefix("no endpoint answers: ")
+                    failures[endpoint] = OPENSSL_PLACE.sub("", answer.text.removeprefix("no endpoint answers: "))
+                    if answer.status != BAD_CONNECTION:
+                        refusing.add(endpoint)
                 else:
-                    reports.setdefault(answer.status["member"], answer)
+                    reports.setdefault(answer.id or address(endpoint), answer)
 
     query(list(settings.all_endpoints()))
     if not reports:
@@ -64,8 +78,26 @@ def _survey(settings: Settings) -> Survey:
         raise Failure(f"no member gave a report ({reasons})", BAD_CONNECTION)
     others = (member for report in reports.values() for member in report.members if member["id"] not in reports)
     query(sorted({url for member in others for url in member["client_urls"]} - failures.keys()))
-    given = {"cacert": settings.cacert, "cert": settings.cert, "key": settings.key, "user": user}
-    return Survey(list(reports.values()), failures, [f"--{name}={value}" for name, value in given.items() if value])
+    survey = Survey(list(reports.values()), failures, _shell(settings, user), refusing)
+    return replace(survey, usage=_usage(settings, survey.best)) if space.needs_usage(survey.reports) else survey
+
+
+def _shell(settings: Settings, user: str | None) -> Shell:
+    given = {name: str(Path(path).absolute()) for name in FILES if (path := getattr(settings, name))}
+    if settings.insecure_skip_tls_verify:
+        given["insecure-skip-tls-verify"] = "true"
+    if not settings.insecure_transport:
+        given["insecure-transport"] = "false"
+    if user or (settings.auth_jwt_token and variable_of("auth-jwt-token") not in os.environ):  # a token is not printed
+        given["user"] = user or ROOT
+    exported = {name for name in ("endpoints", *given) if variable_of(name) in os.environ}
+    return Shell({name: quote(value) for name, value in given.items()}, exported, exported - {"endpoints"})
+
+
+def _usage(settings: Settings, report: Report) -> Answer | None:
+    with suppress(Failure):
+        return Rest(replace(settings, endpoints=(report.endpoint,), discovery_srv=""), USAGE_S).get("/usage")
+    return None
 
 
 def _report(settings: Settings, endpoint: str) -> Report | Failure:

@@ -5,7 +5,6 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-import httpx
 import pytest
 from click.testing import CliRunner
 
@@ -16,7 +15,6 @@ from harness.nodes.secure import encrypt, secured_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.client import Client
 from quorate.ctl import quoratectl, quorateutl
-from quorate.doctor import cluster as diagnosis
 
 pytestmark = pytest.mark.thorough
 Capture = pytest.CaptureFixture[str]
@@ -50,57 +48,9 @@ def doctor(capsys: Capture, *flags: str) -> dict[str, list[str]]:
     status = quoratectl.run(["doctor", "-w", "json", *flags])
     findings = json.loads(capsys.readouterr().out)["findings"]
     assert any(each["level"] in ("bad", "warning") for each in findings) == bool(status)
-    return {each["type"]: each["commands"] for each in findings if each["type"] not in ("slow-disk", "well")}
-
-
-def route(node: Node, **headers: str) -> dict[str, list[str]]:
-    """The same from /v1/doctor."""
-    findings = httpx.get(f"http://{node.endpoint}/v1/doctor", headers=headers, timeout=30).json()["findings"]
-    return {each["type"]: each["commands"] for each in findings if each["type"] not in ("slow-disk", "well")}
-
-
-def test_the_route_of_the_doctor_asks_all_members_as_its_caller(capsys: Capture) -> None:
-    with quorate_cluster(3, "--bcrypt-cost=4") as cluster:
-        first, second, third = cluster.nodes
-        at = "--endpoints", f"http://{first.endpoint}"
-        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
-            assert 0 == quoratectl.run([*words.split(), *at])
-        session = httpx.post(f"{at[1]}/v1/session", json={"name": "root", "password": "secret"}, timeout=30).json()
-        wait_until(lambda: {"no-backup"} == route(first, authorization=session["token"]).keys(), "all have answered")
-        third.kill()
-        wait_until(lambda: "silent" in route(first, authorization=session["token"]), "the member is missed")
-        assert f"--replace={third.name}" in route(first, authorization=session["token"])["silent"][0]
-        assert doctor(capsys, *at, "--user=root:secret").keys() == route(first, authorization=session["token"]).keys()
-        second.kill()
-        wait_until(lambda: first.metric("etcd_server_has_leader") == 0, "there is no leader")
-        wait_until(lambda: "no-majority" in route(first), "a caller without a login learns of the lost majority")
-
-
-def test_the_route_of_the_doctor_lends_no_certificate(tmp_path: Path) -> None:
-    with secured_cluster(tmp_path, 2) as secured:
-        url = f"https://{secured.cluster.nodes[0].endpoint}/v1/doctor"
-        findings = httpx.get(url, verify=secured.context, timeout=60).json()["findings"]
-        assert ["infra2"] == [each["facts"]["member"] for each in findings if each["type"] == "unexamined"]
-
-
-def test_the_route_of_the_doctor_keeps_a_token_encrypted() -> None:
-    with quorate_cluster(3, "--auto-tls", ready=False) as cluster:
-        first, second, plain = cluster.nodes
-        for node in (first, second):
-            node.flags = tuple(
-                word.replace(f"http://{node.endpoint}", f"https://{node.endpoint}") for word in node.flags
-            )
-        for node in cluster.nodes:
-            node.start()
-        plain.wait_ready()
-        wait_until(lambda: all(each.clientURLs for each in members.members(plain).values()), "all have started")
-
-        def unexamined(**headers: str) -> list[str]:
-            answer = httpx.get(f"https://{first.endpoint}/v1/doctor", headers=headers, verify=False, timeout=60)
-            return [each["facts"]["member"] for each in answer.json()["findings"] if each["type"] == "unexamined"]
-
-        assert [] == unexamined()
-        assert [plain.name] == unexamined(authorization="token")
+    return {
+        each["type"]: each["commands"] for each in findings if each["type"] not in ("slow-disk", "slow-reads", "well")
+    }
 
 
 def test_a_replacement_survives_a_kill_at_every_step(capsys: Capture) -> None:
@@ -184,9 +134,7 @@ def test_a_forgotten_force_new_cluster_removes_nobody() -> None:
         assert "ignoring --force-new-cluster" in first.log_path.read_text()
 
 
-def test_joining_and_doctor_work_with_certificates_and_users(
-    tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_joining_and_doctor_work_with_certificates_and_users(tmp_path: Path, capsys: Capture) -> None:
     with secured_cluster(tmp_path, 1) as secured:
         flags = [*secured.etcdctl_flags, "--user=root:secret"]
         for words in ("user add root:secret", "user grant-role root root", "auth enable"):
@@ -201,8 +149,5 @@ def test_joining_and_doctor_work_with_certificates_and_users(
         has_joined(node)
         assert "secret" not in node.log_path.read_text()
         wait_until(lambda: doctor(capsys, *flags).keys() - {"certificate"} == {"no-backup"}, "all is well")
-        monkeypatch.setattr(diagnosis, "CERTIFICATE_DAYS", 100_000)
-        monkeypatch.setattr(diagnosis, "CLOCK_APART_S", -60)
-        assert {"certificate", "clock"} <= doctor(capsys, *flags).keys()
         node.kill()
         wait_until(lambda: "no-majority" in doctor(capsys, *flags), "doctor needs no login")

@@ -10,14 +10,14 @@ from contextlib import closing
 from dataclasses import replace
 from email.utils import parsedate_to_datetime
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from pydantic import BaseModel
 
-from quorate.doctor import cluster as diagnosis
+from quorate.doctor import survey
 from quorate.node.settings.config import Config
-from quorate.node.tls import contexts, policy
+from quorate.node.tls import contexts, failures, policy
 
 PATH: Final = "/members/report"
 ANSWER_S: Final = 1.0
@@ -36,6 +36,13 @@ class Report(BaseModel):
     db_bytes: int
 
 
+class Failure(NamedTuple):
+    """The reason why a client URL gave no report."""
+
+    reason: str
+    has_answered: bool  # a server is there, and refused
+
+
 async def report(config: Config, member_id: str, url: str) -> Report | None:
     """None if that member does not answer in time, or has a release without reports."""
     try:
@@ -45,22 +52,23 @@ async def report(config: Config, member_id: str, url: str) -> Report | None:
     return found if found.id == member_id else None
 
 
-async def examine(config: Config, url: str, token: str, is_secure: bool) -> diagnosis.Report | str:
+async def examine(config: Config, url: str, token: str, is_secure: bool) -> survey.Report | Failure:
     """The state of the member at a client URL, or the reason why it gave none.
 
     This member's certificate is never sent, because it may name a user. A token that `is_secure` stays encrypted.
     """
     if token and is_secure and not url.startswith("https://"):
-        return "a login is not passed on without TLS"
+        return Failure("a login is not passed on without TLS", has_answered=False)
     try:
         source = _ClientPort(config, url, token)
-        return await asyncio.wait_for(asyncio.to_thread(diagnosis.read_report, source, url), EXAMINED_S)
-    except (OSError, ValueError, HTTPException, diagnosis.Foreign) as error:
-        return str(error) or "timed out"
+        return await asyncio.wait_for(asyncio.to_thread(survey.read_report, source, url), EXAMINED_S)
+    except (OSError, ValueError, HTTPException, survey.Foreign) as error:
+        has_answered = isinstance(error, ssl.SSLError | ValueError | ConnectionResetError | BrokenPipeError)
+        return Failure(failures.explain(error), has_answered)
 
 
 class _ClientPort:
-    """Requests to another member (`diagnosis.Source`)."""
+    """Requests to another member (`survey.Source`)."""
 
     def __init__(self, config: Config, url: str, token: str) -> None:
         self._config = config

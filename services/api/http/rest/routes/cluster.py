@@ -1,42 +1,71 @@
 """/v1/members, status and activity: the members of the cluster, their state, and what an operator has to do.
 
-Diagnosis reads this member's own state only, so it needs no majority. Signing in does need one. So while there is no
-leader, a caller without a login gets the status and the members too, limited to the facts that /metrics shows to all.
+Diagnosis reads this member's own state only, so it needs no majority. Signing in does need one. So while nobody can be
+identified, for lack of a leader or of a process, a caller without a login gets the status and the members too, limited
+to the facts that /metrics shows to all.
 """
 
 import asyncio
-import re
 import time
-from collections.abc import Awaitable, Sequence
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final, Literal
 
 from fastapi import Path
 from pydantic import Field
 
-from quorate.api.http.rest import findings, peers
-from quorate.api.http.rest.findings import Finding, Member, Samples
+from quorate.api import checkup
+from quorate.api.checkup import Basis, Viewer, if_available
+from quorate.api.http.rest import peers
 from quorate.api.http.rest.models import REVISION, Body, Model
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.api.metrics import activity
-from quorate.node.backup_state import State
-from quorate.node.settings.config import Config
+from quorate.doctor import samples
+from quorate.node.process import board
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, Code
 
-A = TypeVar("A")
-DETAIL_S: Final = 2.0  # for a part of the diagnosis that may be missing
 TAG: Final = "Cluster"
-BEHIND: Final = "quorate_member_entries_behind"
 
 router = api_router(TAG)
 
 Id = Annotated[
     str, Path(pattern="^[0-9a-f]{1,16}$", description="The member, hexadecimal.", examples=["8e9e05c52164694d"])
 ]
+
+
+class Member(Model):
+    """A member as this one sees it."""
+
+    id: str = Field(description="Hexadecimal.", examples=["8e9e05c52164694d"])
+    name: str = Field(description="Empty until the first start of the member.")
+    peer_urls: list[str] = Field(description="URLs for other members.")
+    client_urls: list[str] = Field(description="URLs for clients.")
+    learner: bool = Field(description="Whether the member is a learner, which does not vote.")
+    leader: bool = Field(description="Whether the member is the leader.")
+    this: bool = Field(description="Whether this member sent the answer.")
+    connected: bool | None = Field(default=None, description="Whether the answering member is connected to it.")
+    unreachable: bool | None = Field(
+        default=None, description="True if it connects to the answering member, but cannot be dialled at its peer URL."
+    )
+    entries_behind: int | None = Field(
+        default=None, description="Log entries that it lacks. Only the leader reports them."
+    )
+    version: str | None = Field(default=None, description="Its release of Quorate, if it reports one.")
+    db_bytes: int | None = Field(default=None, description="Size of its database file, if it reports one.")
+
+
+class Finding(Model):
+    """One sentence, with its kind and values for translations."""
+
+    level: Literal["bad", "warning", "note", "good"] = Field(
+        description="`bad`: act now; `warning`: soon; `note`: good to know; `good`."
+    )
+    type: str = Field(description="The kind of the finding.", examples=["slow-disk"])
+    text: str = Field(description="The sentence.", examples=["the disk needs 38 ms for an fsync; below 10 is good"])
+    facts: dict[str, str | int | float] = Field(default={}, description="The names and figures in the sentence.")
 
 
 class Members(Model):
@@ -77,6 +106,11 @@ class Status(Model):
     backup_age_s: float | None = Field(
         default=None, description="Seconds of changes that the backup may lack; missing without `--backup-to`."
     )
+    backup_revision: int | None = Field(default=None, description="Newest revision of the backup; 0 if it is unknown.")
+    may_manage: bool | None = Field(default=None, description="Whether the caller has the rights of root.")
+    settings: dict[str, str] | None = Field(
+        default=None, description="Paths and addresses for the doctor's commands; only with the rights of root."
+    )
     findings: list[Finding] = Field(description="Faults and notes. The first is the verdict.")
     figures: dict[str, float] = Field(description="Counters and averages since the processes started.")
 
@@ -106,10 +140,11 @@ class Interval(Model):
 
 @router.get("/members", summary="List the members and their state", response_model_exclude_none=True)
 async def list_members(store: Reader) -> Members:
-    status, listed = await _state(store)
-    members = _members(status, listed, await _samples(store))
-    await asyncio.gather(*(_add_report(store, member) for member in members.members))
-    return members
+    known, _ = await _state(store)
+    figures = samples.read(await store.services.node.statistics())
+    members = [Member(**each) for each in checkup.members_of(known, figures)]
+    await add_reports(store, members)
+    return Members(members=members, leader=f"{known.status.leader:x}" if known.status.leader else None)
 
 
 @router.post("/members", summary="Add a member", status_code=201, response_model_exclude_none=True)
@@ -145,34 +180,26 @@ async def move_leader(store: Writer, member: Id) -> None:
 
 @router.get("/status", summary="Read the state of this member, with advice", response_model_exclude_none=True)
 async def read_status(store: Reader) -> Status:
-    status, listed = await _state(store)
-    v2_is_open = store.services.v2_is_open
-    samples, rights, tree, is_open = await asyncio.gather(
-        _samples(store),
-        if_available(store.explore("local", rights=explore.Rights())),
-        if_available(store.explore("local", tree=explore.Tree(limit=1))),
-        if_available(v2_is_open()) if v2_is_open else asyncio.sleep(0),
-    )
-    members = _members(status, listed, samples)
-    users_checked = rights is None or rights.grants.enabled
-    backup_age_s, of_backup = await asyncio.to_thread(_backup, store.services.config)
-    return Status(
-        member=f"{status.header.member_id:x}",
-        name=next((member.name for member in members.members if member.this), ""),
-        version=status.version,
-        revision=status.header.revision,
-        compact_revision=max(1, rights.compact_revision if rights else 1),
-        keys=tree.total if tree else None,
-        leader=members.leader,
-        term=status.raftTerm,
-        db_bytes=status.dbSize,
-        db_bytes_in_use=status.dbSizeInUse,
-        quota_bytes=status.dbSizeQuota,
-        may_lose=findings.may_lose(members.members),
-        findings=findings.diagnose(status, members.members, samples, users_checked, bool(is_open and tree), of_backup),
-        backup_age_s=backup_age_s,
-        figures=findings.figures(samples),
-    )
+    return (await examine(store))[0]
+
+
+async def examine(store: Store) -> tuple[Status, list[Member], Viewer]:
+    """The state of this member as the caller may see it."""
+    services = store.services
+    known, is_known = await _state(store)
+    rights = tree = is_open = None
+    if is_known or not _lacks_storage():
+        rights, tree, is_open = await asyncio.gather(
+            if_available(store.explore("local", rights=explore.Rights())),
+            if_available(store.explore("local", tree=explore.Tree(limit=1))),
+            if_available(services.v2_is_open()) if services.v2_is_open else asyncio.sleep(0),
+        )
+    may_manage = (not rights.grants.enabled or rights.grants.root) if rights and is_known else None
+    viewer = Viewer(is_known, may_manage, rights is None or rights.grants.enabled, bool(is_open and tree))
+    status, members = await checkup.examine(services.node, services.config, known, viewer)
+    if rights:
+        status["compact_revision"] = max(1, rights.compact_revision)
+    return Status(**status, keys=tree.total if tree else None), [Member(**each) for each in members], viewer
 
 
 @router.get("/activity", summary="Read the requests and syncs of the last 15 minutes", response_model_exclude_none=True)
@@ -188,70 +215,31 @@ def has_leader(store: Store) -> bool:
     return store.services.node.raft_state().get("lead", "0") != "0"
 
 
-async def _state(store: Store) -> tuple[rpc.StatusResponse, Sequence[rpc.Member]]:
-    """The status and the members. Without a leader, a caller that cannot be identified gets them without names."""
+def _lacks_storage() -> bool:
+    """Only storage can check a permission."""
+    return "storage" in (*board.hung(), *board.down())
+
+
+async def _state(store: Store) -> tuple[Basis, bool]:
+    """The status and the members, and whether the caller was identified. Otherwise the members have no names."""
     node = store.services.node
-    asking = store.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
-    status = await (asking if has_leader(store) else if_available(asking))
-    listed = await if_available(node.members()) or []  # none while consensus hangs
-    if status is not None:
-        return status, listed
-    return await node.status(), [rpc.Member(ID=each.ID, isLearner=each.isLearner) for each in listed]
+    if not checkup.cannot_answer():
+        asking = store.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+        status = await (asking if has_leader(store) and not _lacks_storage() else if_available(asking))
+        if status is not None:
+            return Basis(status, await if_available(node.members()) or []), True  # none while consensus hangs
+    known = await checkup.basis(node)
+    return known._replace(listed=[rpc.Member(ID=each.ID, isLearner=each.isLearner) for each in known.listed]), False
 
 
-async def if_available(asking: Awaitable[A]) -> A | None:
-    """None if a process hangs or is too old, or if the caller lacks the permission."""
-    try:
-        return await asyncio.wait_for(asking, DETAIL_S)
-    except (CallFailed, TimeoutError):
-        return None
+async def add_reports(store: Store, members: list[Member]) -> None:
+    """Add the release and the size that each connected member reports on its peer port."""
 
+    async def add(member: Member) -> None:
+        config = store.services.config
+        if config and member.connected and member.peer_urls:
+            report = await peers.report(config, member.id, member.peer_urls[0])
+            if report is not None:
+                member.version, member.db_bytes = report.version, report.db_bytes
 
-async def _add_report(store: Store, member: Member) -> None:
-    config = store.services.config
-    if config and member.connected and member.peer_urls:
-        report = await peers.report(config, member.id, member.peer_urls[0])
-        if report is not None:
-            member.version, member.db_bytes = report.version, report.db_bytes
-
-
-def _backup(config: Config | None) -> tuple[float | None, list[Finding]]:
-    if config is None or not config.backup_to:
-        return None, []
-    state = State.load(config.run_path)
-    age_s = state.age_s(config.run_path, time.time())
-    return round(age_s, 1), list(findings.of_backup(state, age_s))
-
-
-async def _samples(store: Store) -> Samples:
-    return findings.read(await store.services.node.statistics())
-
-
-def _members(status: rpc.StatusResponse, listed: Sequence[rpc.Member], samples: Samples) -> Members:
-    active = {
-        _label(name, "Remote"): value for name, value in samples.items() if name.startswith("etcd_network_active")
-    }
-    behind = {_label(name, "To"): value for name, value in samples.items() if name.startswith(BEHIND)}
-    members = []
-    for each in sorted(listed, key=lambda member: member.name):
-        number = f"{each.ID:x}"
-        is_this = status.header.member_id == each.ID
-        members.append(
-            Member(
-                id=number,
-                name=each.name,
-                peer_urls=list(each.peerURLs),
-                client_urls=list(each.clientURLs),
-                learner=each.isLearner,
-                leader=status.leader == each.ID,
-                this=is_this,
-                connected=True if is_this else bool(active[number]) if number in active else None,
-                entries_behind=int(behind[number]) if number in behind else None,
-            )
-        )
-    return Members(members=members, leader=f"{status.leader:x}" if status.leader else None)
-
-
-def _label(sample: str, name: str) -> str:
-    found = re.search(rf'{name}="([^"]*)"', sample)
-    return found[1] if found else ""
+    await asyncio.gather(*map(add, members))

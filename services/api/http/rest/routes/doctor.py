@@ -1,25 +1,35 @@
-"""/v1/doctor: the diagnosis of `quoratectl doctor`. This member asks the others in the caller's name."""
+"""/v1/doctor: the diagnosis of `quoratectl doctor`.
+
+This member asks the others over the streams between the members, which need no client certificate. Each of them would
+give the caller the same answer, as all have the same users. A member that does not answer there is asked at its client
+port, with the caller's token and without a certificate. A caller without a login gets only this member's view.
+"""
 
 import asyncio
+from contextlib import suppress
 from dataclasses import asdict
-from typing import Any
+from typing import Any, Final
 
 from fastapi import Request
-from prometheus_client import generate_latest
 from pydantic import Field
 
+from quorate.api.checkup import Viewer, if_available
 from quorate.api.http.rest import peers
-from quorate.api.http.rest.findings import Finding
 from quorate.api.http.rest.models import Model
+from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routes import cluster
+from quorate.api.http.rest.routes.cluster import Finding, Member
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
-from quorate.doctor import cluster as diagnosis
-from quorate.doctor.cluster import Report, Survey
-from quorate.node.settings.config import Config
-from quorate.node.tls import policy
-from quorate.node.tls.expiry import Expiry
+from quorate.doctor import space
+from quorate.doctor.cluster import diagnose
+from quorate.doctor.findings import Answer
+from quorate.doctor.shell import Shell
+from quorate.doctor.survey import Report, Survey
 from quorate.proto import explore_pb2 as explore
+from quorate.wire.errors import CallFailed
+
+USAGE_MS: Final = 15_000
 
 router = api_router(cluster.TAG)
 
@@ -38,41 +48,64 @@ class Diagnosis(Model):
 
 @router.get("/doctor", summary="Examine all members, and name the next commands")
 async def examine_members(request: Request, store: Reader) -> Diagnosis:
-    """Needs no majority and changes nothing. The other members get the caller's token, but no certificate."""
-    status = await cluster.read_status(store)
+    """Needs no majority and changes nothing."""
+    status, members, viewer = await cluster.examine(store)
     async with store.alone(store.services.examining):
-        own = await _own_report(store, status, request.url.netloc)
-        reports, failures = await _other_reports(store.services.config, own, request)
-    rights = await cluster.if_available(store.explore("local", rights=explore.Rights()))
-    flags = [f"--user={rights.grants.user}"] if rights and rights.grants.enabled and rights.grants.user else []
-    found = diagnosis.diagnose(Survey([own, *reports], failures, flags))
-    return Diagnosis(findings=[Advice(**asdict(each)) for each in found])
-
-
-async def _own_report(store: Store, status: cluster.Status, address: str) -> Report:
-    members = (await cluster.list_members(store)).members
-    metrics = await store.services.node.statistics()
-    if config := store.services.config:
-        metrics = [*metrics, await asyncio.to_thread(_client_certificates, config)]
+        others = [member for member in members if not member.this and viewer.is_known]
+        asking = asyncio.gather(*(_ask(store, request, member, viewer) for member in others))
+        answers, _ = await asyncio.gather(asking, cluster.add_reports(store, members))
+    address = f"{request.url.scheme}://{request.url.netloc}"
     endpoint = next((url for member in members if member.this for url in member.client_urls), address)
-    return Report(endpoint, _as_sent(status), [_as_sent(member) for member in members], "\n".join(metrics), (0.0, 0.0))
+    own = Report(endpoint, _as_sent(status), [_as_sent(member) for member in members], clock_s=(0.0, 0.0))
+    reports = [own, *(answer for answer in answers if isinstance(answer, Report))]
+    failed = {url: failure for answer in answers if isinstance(answer, dict) for url, failure in answer.items()}
+    survey = Survey(
+        reports,
+        {url: failure.reason for url, failure in failed.items()},
+        await _shell(store, request, endpoint),
+        {url for url, failure in failed.items() if failure.has_answered},
+        await _usage(store) if viewer.is_known and space.needs_usage(reports) else None,
+    )
+    return Diagnosis(findings=[Advice(**asdict(each)) for each in diagnose(survey)])
 
 
-async def _other_reports(config: Config | None, own: Report, request: Request) -> tuple[list[Report], dict[str, str]]:
-    """One report of each member that gives one, and the reason of each URL that gave none."""
-    if config is None:
-        return [], {}
-    urls = sorted({url for member in own.members if not member["this"] for url in member["client_urls"]})
+async def _ask(store: Store, request: Request, member: Member, viewer: Viewer) -> Report | dict[str, peers.Failure]:
+    """The report of another member, or the failure of each of its client URLs."""
+    config, desk = store.services.config, store.services.desk
+    if desk and member.connected and (found := await desk.examine(int(member.id, 16), viewer.may_manage)):
+        return Report(next(iter(member.client_urls), ""), found.status, found.members, clock_s=found.clock_s)
+    failures = {}
     token, is_secure = request.headers.get("authorization", ""), request.url.scheme == "https"
-    answers = await asyncio.gather(*(peers.examine(config, url, token, is_secure) for url in urls))
-    failures = {url: answer for url, answer in zip(urls, answers, strict=True) if isinstance(answer, str)}
-    reports = {answer.status["member"]: answer for answer in answers if isinstance(answer, Report)}
-    reports.pop(own.status["member"], None)  # all members may advertise localhost
-    return list(reports.values()), failures
+    for url in member.client_urls if config else ():
+        assert config is not None
+        answer = await peers.examine(config, url, token, is_secure)
+        if isinstance(answer, peers.Failure):
+            failures[url] = answer
+        elif answer.id in ("", member.id) or answer.has("healing"):
+            return answer
+        else:  # all members may advertise localhost
+            failures[url] = peers.Failure("another member answers there", has_answered=False)
+    return failures
 
 
-def _client_certificates(config: Config) -> str:
-    return generate_latest(Expiry("client", policy.client_side(config))).decode()
+async def _shell(store: Store, request: Request, endpoint: str) -> Shell:
+    """The commands reach the cluster as the caller does: by a certificate, or by a login."""
+    config = store.services.config
+    has_tls = endpoint.startswith("https://")
+    has_certificate = has_tls and config is not None and (config.client_cert_auth or bool(config.trusted_ca_file))
+    has_token = "authorization" in request.headers
+    rights = await if_available(store.explore("local", rights=explore.Rights())) if has_token else None
+    user = rights.grants.user if rights and rights.grants.enabled else ""
+    is_self_made = has_tls and config is not None and config.auto_tls and not config.cert_file
+    return Shell.unseen(has_ca=has_tls, has_certificate=has_certificate, is_self_made=is_self_made, user=user)
+
+
+async def _usage(store: Store) -> Answer | None:
+    with suppress(CallFailed, Problem):
+        found = await store.explore("heavy", usage=explore.Usage(delimiter=b"/", time_ms=USAGE_MS))
+        sums = {"bytes": found.bytes, "history_bytes": found.history_bytes}
+        return {"partial": found.partial, "complete": not found.interrupted, **sums}
+    return None
 
 
 def _as_sent(model: Model) -> dict[str, Any]:
