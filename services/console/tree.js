@@ -54,8 +54,7 @@ export class Tree {
       revision: child.mod_revision,
     }));
     this.folders.set(prefix, { children: goesOn && known ? [...known.children, ...children] : children, next: page.next });
-    if (!prefix) Object.assign(this, { total: page.total, partial: page.partial });
-    this.revision = page.revision;
+    if (!prefix) Object.assign(this, { total: page.total, partial: page.partial, revision: page.revision }); // of one answer
     this.changed();
   }
 

@@ -5,6 +5,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from harness.nodes.cluster import quorate_cluster
+from tests.cluster.doctor.sites import site
 from tests.console.conftest import Visitor, call, put
 from tests.console.test_pages import RULES
 
@@ -59,5 +60,38 @@ def test_the_doctor_names_the_command_for_a_lost_member(browser, tmp_path, local
         expect(page.locator(".advice")).to_contain_text(f"{lost.name} {silent}")
         expect(page.locator(".advice")).to_contain_text(f"--replace={lost.name}")
         assert [] == Axe().run(page, options=RULES).response["violations"]
+        page.screenshot(path=tmp_path / "doctor.png")
+        visitor.close()
+
+
+def test_the_count_of_keys_keeps_its_revision_when_a_folder_opens(visitor, base):
+    put(base, b"counted/a", "1")
+    page = visitor.open("#/keys")
+    counts = page.evaluate("""async () => {
+      const { Tree } = await import("./tree.js");
+      const tree = new Tree();
+      await tree.open("");
+      const before = [tree.total, tree.revision];
+      await fetch("../v1/keys/counted%2Fb", { method: "PUT", body: "2" });
+      await tree.open("counted%2F");
+      return [before, [tree.total, tree.revision]];
+    }""")
+    assert counts[0] == counts[1]
+
+
+def test_the_doctor_examines_members_that_require_certificates(browser, tmp_path):
+    with site(3, has_tls=True) as secured:
+        files = {"certPath": secured.exported["ETCDCTL_CERT"], "keyPath": secured.exported["ETCDCTL_KEY"]}
+        visitor = Visitor(browser, secured.url(), {"client_certificates": [{"origin": secured.url(), **files}]})
+        page = visitor.open("#/cluster")
+        examine = page.get_by_role("button", name="Examine all members")
+        examine.click()
+        expect(page.locator(".advice")).to_contain_text("ETCDCTL_CERT=")
+        for text in ("gave no report", "_ssl.c"):
+            expect(page.locator(".advice")).not_to_contain_text(text)
+        _, second, third = secured.nodes
+        secured.paste(f"quorate supervisorctl --name={second.name} stop watch")
+        third.kill()
+        expect(page.locator(".advice")).to_contain_text(f"{second.name}: the watch process is not running")
         page.screenshot(path=tmp_path / "doctor.png")
         visitor.close()
