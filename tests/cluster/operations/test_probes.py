@@ -52,6 +52,7 @@ def test_no_counter_falls_when_a_process_restarts(node, service) -> None:
     before = counters(node)
     restart_service(node, service)
     wait_until(put, "a put after the restart")
+    wait_until(lambda: counters(node)[RESTARTS, service] > before[RESTARTS, service], "the new process runs")
     unlabelled = {name for name in before if len(name) == 1}  # a label appears with its first use
     wait_until(lambda: counters(node).keys() >= unlabelled, "the metrics of all processes")
     after = counters(node)
