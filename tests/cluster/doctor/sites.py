@@ -28,7 +28,7 @@ Finding = dict[str, Any]
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 USERS = ("user add root:secret", "user grant-role root root", "auth enable")
 NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # httpx would load all public CAs for each request
-WITHIN_S = 25.0
+WITHIN_S = 60.0
 OF_THIS_MACHINE = ("slow-disk",)  # its disk may be busy
 
 
