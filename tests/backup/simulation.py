@@ -18,11 +18,11 @@ from pathlib import Path
 from unittest import mock
 
 from harness.random_log import RandomLog
-from quorate.api.http.rest.findings import of_backup
 from quorate.backup.catalog import Point
 from quorate.backup.encryption import MAGIC, Keys
 from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.shipping.writer import UNSEEN_MS
+from quorate.doctor.backup import of_backup
 from quorate.storage.backup import changes, restoration
 from quorate.storage.backup.changes import Source
 from tests.backup.world import TURN_S, World, key_file
@@ -171,7 +171,7 @@ class Simulation:
                 raise Violation(f"retention: revision {kept} of {self.now - since} s ago is gone from {histories}")
 
     def complains(self, node):
-        return any(of_backup(node.state, node.age_s)) or node.state.has_lost_files
+        return any(of_backup(node.state, node.age_s))
 
     def restore(self, point, piece=""):
         with tempfile.TemporaryDirectory(dir=self.world.directory) as directory:
