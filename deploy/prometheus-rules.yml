@@ -77,6 +77,11 @@ groups:
         for: 5m
         annotations:
           summary: "the backup of {{ $labels.instance }} lacks the last {{ $value | humanizeDuration }}: /v1/status has the reason"
+      - alert: BackupFaults
+        expr: quorate_backup_findings > 0
+        for: 5m
+        annotations:
+          summary: "the backup of {{ $labels.instance }} has a fault: run quoratectl doctor"
       - alert: BackupDamaged
         expr: quorate_backup_verification_failed == 1
         annotations:

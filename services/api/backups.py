@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from quorate.api.calls.node_view import NodeView
+from quorate.doctor.backup import of_backup
 from quorate.node.backup_state import State
 from quorate.node.places import MEMBER_SOCKET
 from quorate.proto import rpc_pb2
@@ -34,12 +35,14 @@ def serve_confirmations(run_path: Path, node: NodeView) -> None:
 def metrics(run_path: Path) -> str:
     """The state of the backup as Prometheus text. The age grows also while the backup process is silent."""
     state = State.load(run_path)
+    age_s = state.age_s(run_path)
     gauges = (
-        ("age_seconds", "Seconds of changes that the backup may lack.", round(state.age_s(run_path), 1)),
+        ("age_seconds", "Seconds of changes that the backup may lack.", round(age_s, 1)),
         ("revision", "The newest revision that can be restored.", state.revision),
         ("shipping", "1 if this member writes the backup.", int(state.is_shipping)),
         ("verified_timestamp_seconds", "Unix time of the last verification.", int(state.verified_at)),
         ("verification_failed", "Whether the last verification found a fault.", int(bool(state.verification_problem))),
+        ("findings", "Faults of the backup that `quoratectl doctor` names.", len(list(of_backup(state, age_s)))),
     )
     return "".join(
         f"# HELP quorate_backup_{name} {text}\n# TYPE quorate_backup_{name} gauge\nquorate_backup_{name} {value}\n"

@@ -1,7 +1,7 @@
 """All rules about the continuous backup.
 
-A member's own finding is a `yield` in `of_backup`, and gets its commands from a row of CURES. A finding with such a row
-appears once for all members. Findings that compare members are made in `compare`, with their commands.
+A member's own finding is a `yield` in `of_backup`, and gets its commands from a row of CURES. Findings that compare
+members are made in `compare`, with their commands.
 """
 
 from __future__ import annotations
@@ -14,31 +14,57 @@ from quorate.doctor.shell import quote, remarked
 from quorate.doctor.survey import Case, Cure, Report, Survey
 from quorate.node.backup_state import State
 
-BACKUP_AGE_S: Final = 30.0  # a takeover needs up to ten
+LAG_S: Final = 28.0  # beyond the interval between two pieces; a takeover needs up to eight
+OF_ALL: Final = ("backup-damaged", "backup-lost", "backup-abandoned")  # all members know these from the target
 
 
 def of_backup(state: State, age_s: float) -> Iterator[Finding]:
     """The faults of the continuous backup."""
     reason = state.problem or "the target or the backup process is slow or does not answer"
-    if age_s > BACKUP_AGE_S:
-        lack = f"the backup lacks the last {age_s:,.0f} s" if state.covered_at else "there is no backup yet"
+    if state.is_locked:
+        yield Finding("warning", "backup-key", f"{reason}; all members need the same keys", {"error": reason})
+    elif age_s > state.interval_s + LAG_S:
+        lack = f"the backup lacks the last {age_s:,.0f} s" if state.revision else "there is no backup to restore"
         facts: Facts = {"seconds": round(age_s), "error": reason}
         yield Finding("warning", "backup-old", f"{lack}: {reason}", facts)
     elif state.problem:
         yield Finding("warning", "backup-fails", f"the backup fails: {reason}", {"error": reason})
     if error := state.verification_problem:
-        text = f"the backup failed its last verification: {error}"
+        text = f"the backup failed its last verification: {error}. This lasts until retention has deleted the file"
         yield Finding("warning", "backup-damaged", text, {"error": error})
+    if error := state.verification_obstacle:
+        yield Finding("warning", "backup-unverified", f"the backup cannot be verified: {error}", {"error": error})
+    if error := state.retention_problem:
+        yield Finding("warning", "backup-retention", f"old backups cannot be deleted: {error}", {"error": error})
+    if state.has_lost_files:
+        text = "the earlier files of the backup have disappeared, and it was begun again: is the volume mounted?"
+        yield Finding("warning", "backup-lost", text)
+    if history := state.abandoned_history:
+        text = (
+            f"this cluster began without data, but its backup has revision {state.abandoned_revision} in the history "
+            f"{history}: stop all members, move their data away and restore it. If the new cluster is intended, move "
+            f"the folder v1/{history} away"
+        )
+        yield Finding("bad", "backup-abandoned", text, {"history": history, "revision": state.abandoned_revision})
 
 
-def _retry(case: Case) -> list[str]:
-    return [remarked(case.survey.ctl("backup", "now"), "when the target works again")]
+def _now(remark: str) -> Cure:
+    return lambda case: [remarked(case.survey.ctl("backup", "now", at=case.report), remark)]
+
+
+def _restore_abandoned(case: Case) -> list[str]:
+    command = restore(case.report, "${MEMBER_FLAGS:?}", history=str(case.facts["history"]))
+    return [remarked(command, "for each member. MEMBER_FLAGS gives --name, --data-dir and its --initial- flags")]
 
 
 CURES: Final[Mapping[str, Cure]] = {
-    "backup-old": _retry,
-    "backup-fails": _retry,
+    "backup-old": _now("when the target works again"),
+    "backup-fails": _now("when the target works again"),
+    "backup-retention": _now("when the target allows deletions"),
+    "backup-lost": _now("only if the files are lost for good"),
     "backup-damaged": lambda case: [case.survey.ctl("backup", "now"), case.survey.ctl("backup", "verify")],
+    "backup-unverified": lambda case: [case.survey.ctl("backup", "verify", at=case.report)],
+    "backup-abandoned": _restore_abandoned,
 }
 
 
@@ -51,6 +77,14 @@ def compare(survey: Survey) -> Iterator[Finding]:
     elif without:
         text = f"{survey.names(without)} cannot take over the continuous backup: set --backup-to on all members"
         yield Finding("warning", "backup-partial", text, {"member": survey.names(without)})
+    shown = [report for report in survey.reports if report.setting("backup_to")]
+    plain = [report for report in shown if not report.setting("backup_key_file") and not report.has("backup-key")]
+    if plain and any(report.setting("backup_key_file") for report in shown):
+        text = f"{survey.names(plain)} would ship without encryption: set --backup-key-file on all members"
+        yield Finding("warning", "backup-plain", text, {"member": survey.names(plain)})
+    if len({report.setting("backup_history") for report in shown} - {""}) > 1:
+        text = "the members keep separate backups: unless that is intended, give all the same shared --backup-to"
+        yield Finding("note", "backup-separate", text)
 
 
 def newest(survey: Survey) -> tuple[Report, int] | None:
@@ -60,8 +94,9 @@ def newest(survey: Survey) -> tuple[Report, int] | None:
     return max(pairs, key=lambda pair: pair[1], default=None)
 
 
-def restore(report: Report, *flags: str) -> str:
+def restore(report: Report, *flags: str, history: str = "") -> str:
     """The command that reads the backup of this member. `flags` are quoted."""
-    named = {"--history": report.setting("backup_history"), "--backup-key-file": report.setting("backup_key_file")}
+    history = history or report.setting("backup_history")
+    named = {"--history": history, "--backup-key-file": report.setting("backup_key_file")}
     given = [quote(f"{flag}={value}") for flag, value in named.items() if value]
     return " ".join(["quorateutl restore", report.word("backup_to"), *given, *flags])

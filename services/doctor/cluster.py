@@ -19,7 +19,7 @@ from quorate.doctor.survey import Case, Report, Survey, address
 
 CLOCK_APART_S: Final = 2.0  # the Date header has whole seconds
 JUDGED_HERE: Final = frozenset({"well", "no-leader", "unreached", "peer-url", *space.TYPES})
-OF_ALL: Final = frozenset({"corrupt", "behind", "learner", "too-old", "alone", "open", *backup.CURES})  # appear once
+OF_ALL: Final = frozenset({"corrupt", "behind", "learner", "too-old", "alone", "open", *backup.OF_ALL})  # appear once
 EXPLAINS_NO_LEADER: Final = ("down", "hang", "healing")
 
 

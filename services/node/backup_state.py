@@ -23,8 +23,9 @@ class State:
     history: str = ""
     shipper: str = ""  # name of the member that wrote the newest piece
     is_shipping: bool = False
-    public_key: str = ""  # with which this member would encrypt
+    interval_s: float = 2.0  # between two pieces
     problem: str = ""  # why the last attempt failed
+    is_locked: bool = False  # the problem is a file for which this member has no key
     verified_at: float = 0.0  # Unix time; 0 for never
     verification_problem: str = ""
     verification_obstacle: str = ""  # why the last verification could not run

@@ -194,6 +194,10 @@ def test_a_file_without_a_key_is_refused_and_not_quoted(tmp_path, content):
     [
         (State(revision=1), 10, []),
         (State(revision=1), 31, ["backup-old"]),
+        (State(revision=1, interval_s=60), 80, []),
+        (State(problem="no key", is_locked=True), 99, ["backup-key"]),
+        (State(retention_problem="locked", verification_obstacle="full"), 1, ["backup-unverified", "backup-retention"]),
+        (State(has_lost_files=True, abandoned_history="h"), 1, ["backup-lost", "backup-abandoned"]),
         (State(problem="full"), 1, ["backup-fails"]),
         (State(verification_problem="cut"), 31, ["backup-old", "backup-damaged"]),
     ],

@@ -76,6 +76,14 @@ CASES = [
     ([alone()], ["bad no-majority", "warning silent", "warning silent"]),
     ([*TWO, report(3), report(4)], ["bad stranger"]),
     ([*TWO, report(3, findings=[own("note", "unchecked")])], ["note unchecked"]),
+    (
+        [report(n, settings={"backup_to": "/b", "backup_key_file": "key" * (n > 1)}) for n in (1, 2, 3)],
+        ["warning backup-plain"],
+    ),
+    (
+        [report(n, settings={"backup_to": "/b", "backup_history": f"h{n}"}) for n in (1, 2, 3)],
+        ["good well", "note backup-separate"],
+    ),
     ([*TWO, report(3, backup_age_s=None)], ["warning backup-partial"]),
     ([report(n, backup_age_s=None) for n in (1, 2, 3)], ["good well", "note no-backup"]),
     ([report(n, {"version": "0.9"}) for n in (1, 2, 3)], ["warning versions"]),

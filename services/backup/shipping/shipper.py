@@ -63,11 +63,11 @@ class Shipper:
     """One thread calls `turn` again and again, and a second one `report`. Any thread may call `request_full`."""
 
     def __init__(self, config: Config, archive: Archive, around: Surroundings) -> None:
-        self.state = replace(State.load(config.run_path), is_shipping=False, public_key=archive.keys.public)
+        self._interval_s = config.backup_interval / 1000
+        self.state = replace(State.load(config.run_path), is_shipping=False, interval_s=self._interval_s)
         self._config = config
         self._archive = archive
         self._around = around
-        self._interval_s = config.backup_interval / 1000
         self._note = note = Note.load(config.member_path)
         address = address_of(config.backup_to)
         self._place = str(address) if isinstance(address, Path) else config.backup_to
@@ -137,7 +137,7 @@ class Shipper:
             self._fail(f"{error}: is the volume mounted?")
         except Locked as error:
             self._writer = None
-            self._fail(f"this member ships nothing, because {error}")
+            self._fail(f"this member ships nothing, because {error}", is_locked=True)
         except OSError as error:
             self._fail(sentence(error))
         except Unreadable as error:
@@ -424,16 +424,16 @@ class Shipper:
         absence = f"the files in {self._place} are gone: is the volume mounted?" if is_emptied else ""
         self._set_problem(self._write_problem or absence)
 
-    def _fail(self, problem: str) -> None:
+    def _fail(self, problem: str, is_locked: bool = False) -> None:
         self._retry_at = self._now() + self._retry_s
         self._retry_s = min(2 * self._retry_s, 2 * self._interval_s)
         self._duty.on_outage(self._now())
-        self._set_problem(problem)
+        self._set_problem(problem, is_locked)
         for future in self._accept_requests():
             future.set_exception(Refused(problem))
 
-    def _set_problem(self, problem: str) -> None:
-        self.state.problem = problem
+    def _set_problem(self, problem: str, is_locked: bool = False) -> None:
+        self.state.problem, self.state.is_locked = problem, is_locked
         if problem:
             self._problems.report(self._now(), "the backup fails", error=problem)
         else:

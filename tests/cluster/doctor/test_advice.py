@@ -3,9 +3,7 @@
 import shlex
 from functools import partial
 
-import pytest
-
-from harness.deadlines import MissedDeadline, wait_until
+from harness.deadlines import wait_until
 from harness.nodes import servers
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.testing.ports import free_ports
@@ -50,7 +48,6 @@ def test_keys_that_fill_the_quota_cost_no_history() -> None:
         plain.wait_well()
 
 
-@pytest.mark.xfail(strict=True, raises=MissedDeadline, reason="the backup is read only with a majority")
 def test_a_survivor_is_restored_from_a_newer_backup(tmp_path) -> None:
     with site(3, f"--backup-to={tmp_path / 'a backup'}") as plain:
         survivor, *others = plain.nodes
