@@ -51,7 +51,6 @@ def outlive(lease: Lease, client: Client, key: str, ttl_s: int = TTL_S) -> None:
         threading.Event().wait(0.2)
 
 
-@pytest.mark.thorough
 def test_a_lease_outlives_the_restart_of_every_part_of_its_node() -> None:
     with quorate_cluster(1) as cluster, Client(cluster.endpoints, timeout_s=30) as client:
         with client.lease(LONG_TTL_S) as lease:

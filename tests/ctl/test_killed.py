@@ -58,7 +58,6 @@ def backup(tmp_path: Path) -> Path:
     return path
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("wal_dir", [False, True], ids=["inside", "wal-dir"])
 def test_a_killed_restore_is_complete_or_can_be_repeated(
     backup: Path, environment: dict[str, str], tmp_path: Path, wal_dir: bool
@@ -83,7 +82,6 @@ def test_a_killed_restore_is_complete_or_can_be_repeated(
         assert not (data / "restoring").exists(), killed_at
 
 
-@pytest.mark.thorough
 def test_a_killed_defragmentation_leaves_the_old_or_the_new_database(
     environment: dict[str, str], tmp_path: Path
 ) -> None:

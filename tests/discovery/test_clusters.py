@@ -139,7 +139,6 @@ def test_a_service_with_certificates_and_users_is_asked_as_the_flags_say(tmp_pat
         together(cluster)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("product", ["quorate", "etcd"])
 def test_two_members_find_each_other_by_the_url_of_a_v2_service(product: str) -> None:
     name = generation("3.4").server if product == "etcd" else product

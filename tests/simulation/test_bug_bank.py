@@ -1,6 +1,6 @@
-"""Whole simulated clusters detect planted bugs, each with its known seed. A normal run tries the quick ones.
+"""Whole simulated clusters detect planted bugs, each with its known seed.
 
-`make test-long` tries the others. `python -m harness.simulation.bugs` searches for new seeds.
+`python -m harness.simulation.bugs` searches for new seeds.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ import pytest
 from harness.simulation.bugs.bank import BUGS, Bug, notices, plan_of
 from harness.simulation.whole.run import run
 
-CHOSEN = [pytest.param(bug, marks=() if bug.is_quick else pytest.mark.thorough) for bug in BUGS]
 NEIGHBOURS = 2  # a change of the services may move a bug to the next seed
 
 
@@ -24,7 +23,7 @@ def _silence() -> Iterator[None]:
     logging.disable(logging.NOTSET)
 
 
-@pytest.mark.parametrize("bug", CHOSEN, ids=lambda bug: bug.name)
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 def test_a_planted_bug_is_detected(bug: Bug) -> None:
     seeds = range(bug.seed, bug.seed + 1 + NEIGHBOURS)
     is_detected = any(notices(bug, seed).violation for seed in seeds)

@@ -24,7 +24,6 @@ def _silence() -> Iterator[None]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.thorough
 def test_a_whole_cluster_stays_correct_and_recovers(seed: int) -> None:
     outcome = run(draw(seed))
     assert "" == outcome.violation, f"replay with: make sim SEED={seed}"
@@ -66,7 +65,6 @@ def test_storage_that_starts_on_a_full_disk_keeps_its_state() -> None:
     assert "" == run(draw(30427)).violation
 
 
-@pytest.mark.thorough
 def test_a_damaged_member_heals_although_the_membership_has_changed() -> None:
     """Its membership was damaged, and its initial members were gone or not the leader."""
     assert "" == run(draw(30469)).violation
@@ -76,7 +74,6 @@ def test_a_removed_member_leaves_although_a_power_cut_hid_its_removal() -> None:
     assert "" == run(draw(30144)).violation
 
 
-@pytest.mark.thorough
 def test_a_vote_survives_a_snapshot_on_a_failing_disk() -> None:
     """The new log after the snapshot did not contain term and vote yet when the old log was removed."""
     assert "" == run(draw(32127)).violation
@@ -93,7 +90,7 @@ def test_a_member_that_is_added_late_gets_a_machine() -> None:
     assert "" == outcome.violation
 
 
-@pytest.mark.parametrize("seed", [pytest.param(5, marks=pytest.mark.thorough), 8])  # database and machine; the log
+@pytest.mark.parametrize("seed", [5, 8])  # database and machine; the log
 def test_a_member_with_an_old_disk_gets_all_data_again(seed: int) -> None:
     outcome = run(draw(seed, kinds=("lost past",), length=12 * SECOND).without(nodes=3))
     assert "" == outcome.violation

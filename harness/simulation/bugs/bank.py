@@ -50,7 +50,6 @@ class Bug:
     think: int = 20 * MS  # of each client between two calls
     is_far: bool = False  # the members are a second apart, there and back
     says: str = ""  # part of the violation, if the bug is meant for one rule
-    is_quick: bool = False  # `make test-all` tries it
 
     @property
     def name(self) -> str:
@@ -105,18 +104,17 @@ IMPATIENT: Final = ("impatient",) * 3
 ELECTIONS: Final = ("isolate the leader", "campaign", "kill consensus", "partition")
 
 BUGS: Final[tuple[Bug, ...]] = (
-    Bug(log.the_log_is_not_synced, "etcd #14370, NATS", 0, is_quick=True),
-    Bug(log.names_of_segments_are_not_synced, "here", 0, POWER, is_quick=True),
-    Bug(log.the_vote_is_not_written, "Raft 5.2", 2, ELECTIONS, nodes=3, is_quick=True),
-    Bug(log.a_term_without_entries_is_not_synced, "Raft 5.2", 6, ELECTIONS, nodes=3, is_quick=True),
-    Bug(log.a_failed_sync_is_tried_again, "fsyncgate", 6, ("failing fsync", *POWER), is_quick=True),
+    Bug(log.the_log_is_not_synced, "etcd #14370, NATS", 0),
+    Bug(log.names_of_segments_are_not_synced, "here", 0, POWER),
+    Bug(log.the_vote_is_not_written, "Raft 5.2", 2, ELECTIONS, nodes=3),
+    Bug(log.a_term_without_entries_is_not_synced, "Raft 5.2", 6, ELECTIONS, nodes=3),
+    Bug(log.a_failed_sync_is_tried_again, "fsyncgate", 6, ("failing fsync", *POWER)),
     Bug(
         log.the_last_batch_is_not_written_again,
         "fsyncgate",
         16,
         ("failing fsync", "power loss of a node"),
         nodes=1,
-        is_quick=True,
     ),
     Bug(
         log.entries_read_back_are_not_verified, "TigerBeetle's faults", 2, ("lying reads", "kill storage", "partition")
@@ -127,7 +125,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         11,
         (*ELECTIONS, "crash a node"),
         nodes=3,
-        is_quick=True,
     ),
     Bug(
         log.a_snapshot_leaves_the_old_log,
@@ -135,7 +132,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         8,
         ("crash a node", "isolate the leader"),
         nodes=3,
-        is_quick=True,
     ),
     Bug(log.reads_do_not_wait_for_their_read_index, "etcd #7331's class", 0, ("delay", "slow links inside"), nodes=3),
     Bug(
@@ -151,17 +147,15 @@ BUGS: Final[tuple[Bug, ...]] = (
         8,
         (*ELECTIONS, "stop the leader's storage"),  # a write is repeated only while its answer is outstanding
         nodes=3,
-        is_quick=True,
     ),
-    Bug(log.the_stream_to_storage_ignores_its_restart, "here", 0, ("kill storage",), is_quick=True),
-    Bug(log.the_log_is_dropped_before_the_database_is_durable, "here", 3, POWER, nodes=1, is_quick=True),
+    Bug(log.the_stream_to_storage_ignores_its_restart, "here", 0, ("kill storage",)),
+    Bug(log.the_log_is_dropped_before_the_database_is_durable, "here", 3, POWER, nodes=1),
     Bug(
         log.an_image_claims_a_newer_index,
         "etcd #20271's class",
         40,
         ("crash a node", "isolate the leader"),
         nodes=3,
-        is_quick=True,
     ),
     Bug(log.removed_members_stay_in_the_membership, "zombie members", 1, ("replace a member",), nodes=3),
     Bug(storage.the_revision_goes_back_after_a_crash, "etcd #13766, #17780", 0, ("kill storage", "crash a node")),
@@ -170,7 +164,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         "etcd #14685",
         0,
         ("kill storage", "crash a node"),
-        is_quick=True,
     ),
     Bug(storage.rows_are_dropped_when_the_disk_is_full, "ENOSPC", 0, ("full database", "kill storage")),
     Bug(storage.a_failed_checkpoint_counts_as_durable, "fsyncgate", 227, ("failing database", *POWER), nodes=1),
@@ -182,7 +175,7 @@ BUGS: Final[tuple[Bug, ...]] = (
         STALE,
         links=NARROW,
     ),
-    Bug(storage.a_deletion_without_keys_makes_a_revision, "revisions without a hole", 0, is_quick=True),
+    Bug(storage.a_deletion_without_keys_makes_a_revision, "revisions without a hole", 0),
     Bug(storage.comparisons_are_ignored, "lost update", 0),
     Bug(storage.each_put_of_a_transaction_has_its_own_revision, "atomicity", 0),
     Bug(storage.answers_carry_the_previous_revision, "etcd #18667's class", 0),
@@ -202,7 +195,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         0,
         ("kill storage", "crash a node"),
         LEASES,
-        is_quick=True,
     ),
     Bug(storage.leases_never_expire, "leases", 1, ("leader transfer",), LEASES),
     Bug(storage.an_expired_lease_leaves_its_keys, "leases", 0, ("leader transfer",), LEASES),
@@ -214,7 +206,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         103,
         ("kill storage", "crash a node"),
         WATCH,
-        is_quick=True,
     ),
     Bug(answers.a_restarted_watch_process_begins_at_the_present, "here", 1, ("kill watch",), WATCH),
     Bug(
@@ -223,9 +214,8 @@ BUGS: Final[tuple[Bug, ...]] = (
         8,
         ("kill watch",),
         WATCH,
-        is_quick=True,
     ),
-    Bug(answers.a_progress_mark_is_too_high, "etcd #15220", 8, ("kill watch", "kill storage"), WATCH, is_quick=True),
+    Bug(answers.a_progress_mark_is_too_high, "etcd #15220", 8, ("kill watch", "kill storage"), WATCH),
     Bug(answers.filters_are_ignored, "Filter", 1, (), WATCH),
     Bug(answers.a_resumed_stream_skips_missed_events, "etcd #17529", 0, (), WATCH),
     Bug(answers.the_previous_value_is_of_another_change, "PrevKV", 2, (), WATCH),
@@ -241,7 +231,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         KEYS,
         1,
         links=NARROW,
-        is_quick=True,
     ),
     Bug(answers.answers_for_a_predecessor_are_accepted, "here", 4, ("kill api",)),
     Bug(
@@ -268,9 +257,8 @@ BUGS: Final[tuple[Bug, ...]] = (
         nodes=3,
         links=Links(lag_entries_max=20),
         seconds=60,
-        is_quick=True,
     ),
-    Bug(log.abandoned_writes_are_proposed_again, "here", 0, FAILOVERS, IMPATIENT, 3, is_quick=True),
+    Bug(log.abandoned_writes_are_proposed_again, "here", 0, FAILOVERS, IMPATIENT, 3),
     Bug(
         log.a_repeated_write_passes_a_newer_one,
         "here",
@@ -289,7 +277,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         3,
         seconds=30,
         think=SECOND,
-        is_quick=True,
     ),
     Bug(
         sick.an_idle_leader_ignores_its_hung_storage,
@@ -300,7 +287,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         3,
         seconds=30,
         think=10 * SECOND,
-        is_quick=True,
     ),
     Bug(
         sick.only_the_newest_confirmation_counts,
@@ -312,16 +298,14 @@ BUGS: Final[tuple[Bug, ...]] = (
         seconds=90,
         think=SECOND,
         is_far=True,
-        is_quick=True,
     ),
-    Bug(sick.an_unwritten_sector_counts_as_rot, "here", 73, CUTS, SPARSE, 1, is_quick=True),
+    Bug(sick.an_unwritten_sector_counts_as_rot, "here", 73, CUTS, SPARSE, 1),
     Bug(
         rights.only_the_called_member_checks_rights,
         "etcd #14571's class",
         0,
         nodes=3,
         users="simple",
-        is_quick=True,
     ),
     Bug(
         rights.a_caller_keeps_its_first_rights,
@@ -330,7 +314,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         LATE,
         nodes=3,
         users="jwt",
-        is_quick=True,
     ),
     Bug(rights.cached_rights_outlive_a_change, "stale caches", 0, LATE, nodes=3, users="simple"),
     Bug(rights.compiled_rights_are_never_dropped, "stale caches", 0, users="simple"),
@@ -357,7 +340,6 @@ BUGS: Final[tuple[Bug, ...]] = (
         1,
         nodes=3,
         users="simple",
-        is_quick=True,
     ),
     Bug(rights.a_deleted_role_keeps_its_users, "rights", 0, users="simple"),
 )

@@ -95,7 +95,7 @@ class User:
         assert self.lease.is_alive
 
 
-@pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("size", [1, 3])
 def test_watchers_leases_and_writes_outlast_killed_and_frozen_members(size, tmp_path):
     async def use(cluster, endpoints):
         async with asyncio.timeout(280), AsyncClient(endpoints[0]) as one, AsyncClient(endpoints[1]) as other:

@@ -238,9 +238,9 @@ def test_every_stream_needs_its_documented_permission(guarded: Guarded, way: Way
     "service",
     [
         "storage",
-        pytest.param("api", marks=pytest.mark.thorough),
-        pytest.param("consensus", marks=pytest.mark.thorough),
-        pytest.param("watch", marks=pytest.mark.thorough),
+        "api",
+        "consensus",
+        "watch",
     ],
 )
 def test_permissions_and_tokens_survive_a_restart(guarded: Guarded, service: Service) -> None:

@@ -41,7 +41,7 @@ def private_key(path: Path) -> Path:
     return path
 
 
-@pytest.fixture(scope="module", params=["simple", pytest.param("jwt", marks=pytest.mark.thorough)])
+@pytest.fixture(scope="module", params=["simple", "jwt"])
 def guarded(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
     setting = "simple"
     if request.param == "jwt":

@@ -284,7 +284,6 @@ def enforced(node):
         return None
 
 
-@pytest.mark.thorough
 def test_limits_survive_restarts_and_reach_a_new_member_by_a_snapshot(run):
     wanted = [{"user": "a", "calls_per_s": 7, "bytes_per_s": 0}]
     with quorate_cluster(1, "--snapshot-catchup-entries=1") as cluster:
@@ -311,7 +310,6 @@ def test_limits_survive_restarts_and_reach_a_new_member_by_a_snapshot(run):
         wait_until(lambda: [wanted] * 2 == list(map(enforced, cluster.nodes)), "both members have the limit")
 
 
-@pytest.mark.thorough
 def test_only_the_first_limit_ends_the_way_back_to_the_last_release(run):
     with quorate_cluster(3) as cluster:
         first, _, third = cluster.nodes

@@ -81,7 +81,6 @@ def test_damage_to_an_acknowledged_last_batch_is_detected() -> None:
         wait_until(lambda: "recovered from the others" in victim.log_path.read_text(), "the member has recovered")
 
 
-@pytest.mark.thorough
 def test_without_a_majority_a_healing_member_reports_the_reason() -> None:
     with quorate_cluster(3) as cluster:
         leader = cluster.leader()
@@ -126,7 +125,6 @@ def test_a_log_older_than_its_database_elects_no_outdated_leader() -> None:
             assert [get(node, b"k%d" % number) for number in range(6)] == [b"acknowledged"] * 6
 
 
-@pytest.mark.thorough
 def test_a_database_of_another_history_is_replaced() -> None:
     """One member continues alone. Another one returns with an empty log and the database of the old cluster."""
     with quorate_cluster(3) as cluster:

@@ -79,7 +79,6 @@ def test_a_follower_gets_an_image_and_its_watchers_miss_no_change(forgetful: Clu
         watching.stop()
 
 
-@pytest.mark.thorough
 def test_a_killed_follower_gets_an_image_too(forgetful: Cluster) -> None:
     leader = forgetful.leader()
     follower = next(node for node in forgetful.nodes if node is not leader)

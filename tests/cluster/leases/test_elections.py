@@ -89,7 +89,7 @@ def get_or_none(node: Node) -> bytes | None:
 
 @pytest.mark.parametrize(
     "trouble",
-    [cut_off, pytest.param(killed, marks=pytest.mark.thorough), pytest.param(standing, marks=pytest.mark.thorough)],
+    [cut_off, killed, standing],
 )
 def test_a_lease_renewed_at_intervals_survives_an_election(
     trouble: Callable[[Cluster], AbstractContextManager[Node]],

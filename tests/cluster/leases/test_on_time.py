@@ -74,7 +74,6 @@ def test_slow_requests_change_no_leader_and_keep_no_lease_alive(cluster: Cluster
     assert handovers(cluster) == before
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("removal", ["delete", "revoke"])
 def test_removing_a_quarter_of_a_million_keys_changes_no_leader(cluster: Cluster, removal: str) -> None:
     prefix = removal.encode() + b"/"

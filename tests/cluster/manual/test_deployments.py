@@ -21,7 +21,7 @@ PLAYED: Final = [
     ("deploying.md", "A configuration file"),
     ("v2.md", "Keys"),
     ("tls.md", "Three members with TLS"),
-    pytest.param("tls.md", "From plain to TLS, member by member", marks=pytest.mark.thorough),
+    ("tls.md", "From plain to TLS, member by member"),
 ]
 
 

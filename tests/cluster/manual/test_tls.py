@@ -24,7 +24,6 @@ def test_the_documented_tls_commands_work(tmp_path: Path) -> None:
     assert '"name":"m1"' in told
 
 
-@pytest.mark.thorough
 @pytest.mark.skipif(not etcdctls(), reason="etcdctl is not installed")
 def test_certificates_are_renewed_and_the_ca_is_rotated_without_a_restart(tmp_path: Path) -> None:
     cluster = document.blocks("tls.md", "Three members with TLS")

@@ -32,7 +32,6 @@ def others(cluster: Cluster, node: Node) -> list[Node]:
     return [other for other in cluster.nodes if other is not node]
 
 
-@pytest.mark.thorough
 def test_a_cluster_grows_to_five_and_shrinks_to_one() -> None:
     with quorate_cluster(1) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "of one member")
@@ -50,7 +49,7 @@ def test_a_cluster_grows_to_five_and_shrinks_to_one() -> None:
         judged(cluster, crowd)
 
 
-@pytest.mark.parametrize("dead", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("dead", ["leader", "follower"])
 def test_a_dead_member_is_replaced(dead: str) -> None:
     with quorate_cluster(3) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "of three members")
@@ -68,7 +67,7 @@ def test_a_dead_member_is_replaced(dead: str) -> None:
         judged(cluster, crowd)
 
 
-@pytest.mark.parametrize("moved", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("moved", ["leader", "follower"])
 def test_a_member_moves_to_another_address(moved: str) -> None:
     with quorate_cluster(3) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before the move")

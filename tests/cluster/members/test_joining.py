@@ -56,7 +56,6 @@ def test_clients_leave_a_member_out_until_it_has_joined(tmp_path: Path) -> None:
         wait_until(lambda: page(node, "/readyz")[0] == 200, "the member is ready")
 
 
-@pytest.mark.thorough
 def test_a_member_that_has_joined_serves_without_a_quorum_until_its_node_restarts() -> None:
     local = rpc.RangeRequest(key=b"ready", serializable=True).SerializeToString()
     with quorate_cluster(2) as cluster:

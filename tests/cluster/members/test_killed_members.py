@@ -72,8 +72,8 @@ def newcomer(cluster: Cluster) -> Node:
     return servers.newcomer(cluster, f"newcomer{next(NUMBERS)}")
 
 
-@pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
-@pytest.mark.parametrize("learner", [pytest.param(True, marks=pytest.mark.thorough), False], ids=["learner", "voter"])
+@pytest.mark.parametrize("whom", ["leader", "follower"])
+@pytest.mark.parametrize("learner", [True, False], ids=["learner", "voter"])
 def test_a_member_is_added_although_another_is_killed(cluster: Cluster, learner: bool, whom: str) -> None:
     seed = seeds.drawn()
     with traffic(cluster.endpoints) as crowd:
@@ -111,7 +111,7 @@ def test_a_learner_is_promoted_although_a_member_is_killed(cluster: Cluster, who
     members.shrink(cluster, node)
 
 
-@pytest.mark.parametrize("whom", ["leader", pytest.param("follower", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("whom", ["leader", "follower"])
 @pytest.mark.parametrize("removed", ["the killed", "another"])
 def test_a_member_is_removed_although_another_is_killed(cluster: Cluster, removed: str, whom: str) -> None:
     seed = seeds.drawn()
@@ -147,7 +147,6 @@ def killed_at(node: Node, place: Place) -> None:
     node.wait_ready()
 
 
-@pytest.mark.thorough
 @needs_strace
 def test_a_follower_killed_at_any_point_of_a_transfer_gets_its_image() -> None:
     product = servers.quorate()

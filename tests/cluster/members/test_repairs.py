@@ -16,7 +16,6 @@ from harness.nodes.servers import Cluster, Node
 from quorate.client import Client
 from quorate.ctl import quoratectl, quorateutl
 
-pytestmark = pytest.mark.thorough
 Capture = pytest.CaptureFixture[str]
 
 

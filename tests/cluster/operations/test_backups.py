@@ -38,7 +38,6 @@ def saved(endpoint: str, file: Path) -> Path:
     return file
 
 
-@pytest.mark.thorough
 def test_one_backup_restores_a_cluster_of_three(tmp_path: Path) -> None:
     with quorate_cluster() as old:
         for number in range(50):

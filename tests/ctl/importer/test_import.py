@@ -168,7 +168,6 @@ def killed_after(steps: int, source: str, cluster: Cluster, client: Client, dire
     return mark.phase
 
 
-@pytest.mark.thorough
 def test_an_import_killed_repeatedly_loses_and_repeats_nothing(source: Cluster, tmp_path: Path) -> None:
     seed = seeds.drawn()
     dice = random.Random(seed)

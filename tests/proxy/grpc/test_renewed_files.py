@@ -31,7 +31,7 @@ def has_metrics(endpoint):
     return None
 
 
-@pytest.mark.parametrize("renewed", ["all", pytest.param("ca", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("renewed", ["all", "ca"])
 def test_renewed_files_are_used_without_a_restart(tmp_path, renewed):
     ours, former = Authority(tmp_path, "ours"), Authority(tmp_path, "former")
     cert, key, _ = ours.files("member", Subject("m", ("127.0.0.1",)), Purpose.SERVER)

@@ -34,7 +34,7 @@ def test_ten_thousand_keys_are_restored_but_not_one_more(client):
     assert client.get("/tree", params={"prefix": "many/"}).json()["total"] == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_old_and_new_values_count_towards_the_size(client):
     old, new = "o" * 2**20, "n" * 2**20
     keys = [f"/keys/{number:03}" for number in range(129)]
