@@ -10,6 +10,7 @@ its empty log, and gets its data from the leader.
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future
@@ -25,8 +26,10 @@ from quorate.backup.restore import directory, newest
 from quorate.backup.restore.choice import Restoration
 from quorate.backup.restore.replay import Mismatch
 from quorate.backup.targets import sentence
+from quorate.client.errors import EtcdError
 from quorate.consensus.members.membership import Member
 from quorate.consensus.start import new_cluster
+from quorate.discovery import joining
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.discovery.waiting import WaitingPort
 from quorate.node import logs
@@ -100,10 +103,18 @@ def wait_for_founders(config: Config) -> None:
     log.info("waiting until a member of the backup runs", peers=sorted(urls[0] for urls in peers))
     try:
         with closing(WaitingPort(config, own[0])) as port:
-            while not _ask(port, peers)[0]:
+            while not (_ask(port, peers)[0] or asyncio.run(_can_join(config))):
                 system.clock.sleep(ROUND_S)
     except OperatorError as error:
         raise DiscoveryFailed(str(error)) from error
+
+
+async def _can_join(config: Config) -> bool:
+    """Whether a cluster answers at the URLs of --join. It may have none of the backup's members any more."""
+    with suppress(EtcdError, OSError):
+        async with asyncio.timeout(SEARCH_S), joining.connect(config, config.join) as connection:
+            return bool(await joining.listed(connection))
+    return False
 
 
 class _Start:

@@ -16,10 +16,10 @@ from quorate.backup.targets import sentence
 from quorate.node.backups import Bucket
 from quorate.testing import Node
 from quorate.testing.ports import HOST, free_port
-
-pytestmark = pytest.mark.slow
 from tests.backup.world import key_file
 from tests.cluster.operations.test_continuous_backup import ctl, hash_of, lose, page, restore, run, state
+
+pytestmark = pytest.mark.slow
 
 PART = 1000
 PAGE = Answer(200, b"<html><body>Sign in</body></html>", (("Content-Type", "text/html"),))
