@@ -12,9 +12,11 @@ import pytest
 
 from quorate.ctl import quoratectl
 from quorate.doctor import cluster, cures
+from quorate.doctor.backup import of_backup
 from quorate.doctor.findings import FAULTS, Finding
 from quorate.doctor.shell import REMARK, Shell
 from quorate.doctor.survey import Report, Survey
+from quorate.node.backup_state import State
 from tests.doctor import test_member
 
 ROOT = Path(__file__).parents[2]
@@ -167,6 +169,7 @@ def test_history_is_dropped_only_if_it_holds_the_space(kind: str, in_use: int, s
 
 
 OWN = {each.type: each for facts, _ in test_member.CASES for each in test_member.found(**facts)}
+OWN |= {each.type: each for each in of_backup(State(abandoned_history="h", abandoned_revision=9), 0)}
 OWN |= {kind: Finding("bad", kind, "text") for kind in (*cures.CURES.keys() - OWN.keys(), "of-a-later-release")}
 
 

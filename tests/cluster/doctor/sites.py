@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import secrets
 import shlex
 import ssl
 import subprocess
@@ -145,7 +144,7 @@ def site(size: int, *flags: str, has_tls: bool = False, start: bool = True) -> I
     The names of the members are unique on this machine, because `quorate supervisorctl` finds a node by its name.
     """
     with quorate_cluster(size, ready=False) as cluster:
-        made, suffix = Site(cluster), secrets.token_hex(4)
+        made, suffix = Site(cluster), cluster.nodes[0].client_port
         for node in cluster.nodes:
             node.name += f"-{suffix}"
         if has_tls:
