@@ -1,4 +1,4 @@
-"""What a member keeps about its backup. The files live as long as the member's data, and none is needed for safety."""
+"""What a member keeps about its backup. The file lives as long as the member's data; safety does not need it."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-# Beside a restored database: the history that it came from, or nothing. That history's cluster may still write there.
-RESTORED_FROM: Final = "restored-from"
 FILE: Final = "backup.json"  # in the member's directory
 OLD_FILE: Final = "backup-history"  # of release 0.3.0: only the history
 

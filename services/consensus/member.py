@@ -14,6 +14,7 @@ from quorate.consensus.cluster.inquiries import Inquiries
 from quorate.consensus.cluster.workers import Workers
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Network, Times
+from quorate.consensus.loop.rivals import Origin
 from quorate.consensus.loop.storage_stream import Disk
 from quorate.consensus.members.membership import KnownMembers
 from quorate.consensus.members.rules import Rules
@@ -26,6 +27,7 @@ from quorate.consensus.recovery.lost_database import Rebuilding
 from quorate.consensus.recovery.lost_log import Rejoining
 from quorate.consensus.recovery.replacement import Replacing
 from quorate.consensus.start.bootstrap import Start
+from quorate.node.places import RESTORED_FROM
 from quorate.node.settings.config import Config
 from quorate.wire import levels, system
 from quorate.wire.messages import ClusterOp, Kind
@@ -77,8 +79,10 @@ class LocalMember:
         loop = system.running_loop()
         directory = start.wal.directory
         is_recovering = (directory / lost_log.MARK).exists()
-        origin = start.is_new, is_recovering, start.begins_history
-        disk = Disk(start.wal, start.meta, start.meta_files, config.database_path.parent, *origin)
+        origin = Origin(start.begins_history, start.is_new, config.database_path.with_name(RESTORED_FROM).exists())
+        disk = Disk(
+            start.wal, start.meta, start.meta_files, config.database_path.parent, start.is_new, is_recovering, origin
+        )
         times = Times(config.heartbeat_interval / 1000, config.election_timeout / 1000)
         core, members = recover(config, start, rng)
         self.driver = driver = Driver(

@@ -28,6 +28,8 @@ ALLOWANCES_FILE: Final = "api.allowances"  # in the run directory: the use of th
 RENDERED_FILE: Final = "config.json"  # in the run directory
 LOCK_FILE: Final = "lock"  # in the run directory, locked while the node runs
 ADOPTION: Final = "adoption"  # in the data directory, while a directory of etcd is converted
+# Beside a restored database: the backup's history that it came from, or nothing. That cluster may still write there.
+RESTORED_FROM: Final = "restored-from"
 ETCDS_MEMBER: Final = "member.etcd"  # in the data directory: the original of a converted directory
 RUN_LINK: Final = "run"  # in the data directory: link to the run directory
 RUN_NAME: Final = ".run"  # name of the run directory if it has to be inside the data directory

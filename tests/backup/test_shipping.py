@@ -11,6 +11,7 @@ from quorate.backup.restore.choice import Unreachable
 from quorate.backup.shipping import shipper, sightings, writer
 from quorate.backup.shipping.shipper import Refused
 from quorate.backup.shipping.sightings import Sightings
+from quorate.node.places import RESTORED_FROM
 from quorate.storage.backup import changes, restoration
 from quorate.storage.backup.changes import Marks, Source, Unreadable
 from quorate.storage.db import snapshot
@@ -92,7 +93,7 @@ def test_a_cluster_with_the_same_id_gets_a_history_of_its_own(world, is_restored
     database = world.restore(revision=4) if is_restored else None
     if database:
         restoration.renew(database, 1, 1)
-        database.with_name(note.RESTORED_FROM).write_text("")  # as after `snapshot restore`
+        database.with_name(RESTORED_FROM).write_text("")  # as after `snapshot restore`
     new = world.node("new", database=database)
     for number in range(writes):
         new.member.put(b"k%d" % (number % 5), b"other")

@@ -9,9 +9,9 @@ from typing import Final
 from quorate.backup import catalog
 from quorate.backup.archive import Archive, BadFile, is_history, is_segment
 from quorate.backup.catalog import History, Point, Segment, time_text
-from quorate.backup.note import RESTORED_FROM
 from quorate.backup.restore import replay
 from quorate.backup.restore.replay import Reached, Undated
+from quorate.node.places import RESTORED_FROM
 from quorate.node.process.lifecycle import OperatorError
 
 FAULTS_SHOWN: Final = 5

@@ -13,13 +13,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorate.backup.note import RESTORED_FROM
 from quorate.consensus.log.segments import write_durably
 from quorate.consensus.members.membership import Meta
 from quorate.consensus.start import new_cluster as log
 from quorate.node.disk.directories import sync_directory
 from quorate.node.launcher import run_directory
-from quorate.node.places import ETCDS_MEMBER, LOCK_FILE, RUN_LINK
+from quorate.node.places import ETCDS_MEMBER, LOCK_FILE, RESTORED_FROM, RUN_LINK
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.storage.backup import etcd_reader

@@ -13,9 +13,9 @@ from contextlib import suppress
 from enum import Enum, auto
 
 from quorate.backup.archive import Archive, BadFile, Locked, cluster_of, is_history, new_history
-from quorate.backup.note import RESTORED_FROM
 from quorate.backup.pieces import Header
 from quorate.backup.shipping.observer import Observer
+from quorate.node.places import RESTORED_FROM
 from quorate.storage.backup import changes
 from quorate.storage.backup.changes import Overtaken, Position, Source
 

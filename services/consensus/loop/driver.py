@@ -120,7 +120,7 @@ class Driver:
         self._observer = observer
         self._hard_state = wal.hard_state
         in_log = known_membership(members.current, wal.recovered, wal.last_index)
-        self._rivals = rivals.Rivals(self.member_id, in_log, disk.begins_history)
+        self._rivals = rivals.Rivals(self.member_id, in_log, disk.origin)
         self._peer_inbox: list[PeerMessage] = []
         self._arriving = members.current  # of the last snapshot that the core received
         self._turn_due = False
@@ -193,9 +193,9 @@ class Driver:
         """True if this member votes, and knows a leader that is not `member_id`. A learner never forgets a leader."""
         return self.core.leader_id not in (NOBODY, member_id) and self.core.conf_state.is_voter(self.member_id)
 
-    def other_history_in(self, hello: Hello) -> str:
-        """The proof in a hello that this member has begun a second history; empty if there is none."""
-        return self._rivals.evidence(hello, self.core.conf_state)
+    def other_history_in(self, hello: Hello) -> rivals.Evidence | None:
+        """The proof in a hello that the sender has another history than this member."""
+        return self._rivals.evidence(hello, self.core.conf_state, self.core.role is RaftRole.LEADER)
 
     def on_other_history(self, evidence: str) -> None:
         """End the node, and mark the log so that it does not serve again."""

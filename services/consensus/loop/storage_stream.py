@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
+from quorate.consensus.loop.rivals import Origin
 from quorate.consensus.members.membership import KnownMembers, Meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.peers.snapshot_transfer import delete_received, received_path
@@ -55,7 +56,7 @@ class Disk(NamedTuple):
     snapshots_path: Path
     is_new: bool  # this process created the log
     is_recovering: bool  # the log replaces a damaged one
-    begins_history: bool = False  # see `Start`
+    origin: Origin = Origin(False, False, False)
 
 
 class StorageStream:

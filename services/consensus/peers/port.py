@@ -132,8 +132,10 @@ class PeerPort:
             has_empty_log, knows_sender = self._receiver.has_empty_log, self._peers.knows_as_started(hello.from_id)
             status, reason = check_hello(hello, membership, self._settings.member_id, has_empty_log, knows_sender)
             if evidence := self._receiver.other_history_in(hello):
-                status, reason = HTTPStatus.PRECONDITION_FAILED, "the receiver has begun a second history, and ends"
-                self._loop.call_soon_threadsafe(self._receiver.on_other_history, evidence)
+                status, reason = HTTPStatus.PRECONDITION_FAILED, "the receiver has begun another history"
+                proof, has_to_end = evidence
+                if has_to_end:
+                    self._loop.call_soon_threadsafe(self._receiver.on_other_history, proof)
             elif status is HTTPStatus.CONFLICT and has_empty_log:
                 self._loop.call_soon_threadsafe(self._receiver.on_log_forgotten, hello.from_id)
             text = f"{reason}\n".encode() if reason else b""

@@ -64,8 +64,8 @@ class Receiver(Protocol):
     def has_leader_besides(self, member_id: int) -> bool:
         """True if this member votes, and knows a leader that is not `member_id`."""
 
-    def other_history_in(self, hello: Hello) -> str:
-        """The proof in a hello that this member has begun a second history; empty if there is none. For any thread."""
+    def other_history_in(self, hello: Hello) -> tuple[str, bool] | None:
+        """The proof of another history in a hello, and whether this member has to end. For any thread."""
 
     def on_other_history(self, evidence: str) -> None:
         """This member has begun a second history."""

@@ -3,7 +3,7 @@
 | the start finds | the flag |
 |---|---|
 | the mark of the last start, and other members in the log | is ignored |
-| other members that have a leader or are a majority | is refused, unless the data is a copy at another address |
+| another voter that runs | is refused and spent, unless this member's original runs too: the data is a copy then |
 | a log that is damaged, gone, or not yet filled by a healing | is refused: this member has no data to continue with |
 | no log, and no member that knows this one | is ignored, as in etcd |
 | anything else | acts |
@@ -20,6 +20,7 @@ from quorate.consensus.log.segments import DirectoryInUse, write_durably
 from quorate.consensus.log.wal import NoSpace, Wal
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop import rivals
+from quorate.consensus.members.membership import Member
 from quorate.consensus.recovery import lost_log
 from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.start import bootstrap
@@ -50,8 +51,12 @@ def open_log(
     in_force = replace(config, force_new_cluster=False) if _is_spent(config, survivor) else config
     if in_force.force_new_cluster:
         _refuse_while_healing(config)
-        if survivor is not None and not _is_copy(config, survivor):
-            _refuse_beside_majority(survivor, fetch)
+        if survivor is not None and (running := _running_voters(survivor, fetch)):
+            _record_flag(config)  # a service manager repeats the start until the others happen to be away
+            raise OperatorError(
+                f"other members run ({', '.join(running)}), so --force-new-cluster would begin a second history: drop "
+                "the flag; to continue alone, stop all members and run `quorateutl recover`"
+            )
     start = bootstrap.start(in_force, fetch, segment_bytes, hooks, patience)
     if in_force.force_new_cluster and not start.is_new:
         force_new_cluster(start, terms)
@@ -86,27 +91,22 @@ def _refuse_while_healing(config: Config) -> None:
         )
 
 
-def _is_copy(config: Config, survivor: Survivor) -> bool:
-    """Whether the data was copied to another address, to clone a cluster that may still run."""
-    own = survivor.membership.members.get(survivor.member_id)
-    return own is not None and set(own.peer_urls).isdisjoint(config.initial_advertise_peer_urls)
-
-
-def _refuse_beside_majority(survivor: Survivor, fetch: FetchMembers) -> None:
-    """Raise OperatorError if the other voters can continue the history without this member."""
+def _running_voters(survivor: Survivor, fetch: FetchMembers) -> list[str]:
+    """The names of the other voters that answer. None if this member's own peer URL answers: its data was then copied
+    to clone the cluster, and no member will dial the copy.
+    """
     membership = survivor.membership
-    voters = [member for member in membership.ordered() if not member.is_learner and not member.is_joining]
-    others = [member for member in voters if member.id != survivor.member_id]
-    running = {
-        member.name or f"{member.id:x}": known
-        for member in others
-        if (known := _answer(member.peer_urls, fetch)) and known.cluster_id == membership.cluster_id
-    }
-    if len(running) > len(voters) // 2 or any(known.index for known in running.values()):
-        raise OperatorError(
-            f"the cluster runs without this member ({', '.join(running)}), so --force-new-cluster would begin a second "
-            "history: drop the flag, or stop the other members first"
-        )
+
+    def runs(member: Member) -> bool:
+        known = _answer(member.peer_urls, fetch)
+        return known is not None and known.cluster_id == membership.cluster_id
+
+    others = (each for each in membership.ordered() if each.id != survivor.member_id)
+    running = [
+        each.name or f"{each.id:x}" for each in others if not (each.is_learner or each.is_joining) and runs(each)
+    ]
+    own = membership.members.get(survivor.member_id)
+    return [] if running and own is not None and runs(own) else running
 
 
 def _answer(urls: Iterable[str], fetch: FetchMembers) -> Known | None:

@@ -70,7 +70,7 @@ def read(node: Node) -> list[bytes] | None:
     ("is_grown", "flags", "disk", "peers", "sentence"),
     [
         (False, FORCE, "empty", "there", "has no data to continue with"),
-        (False, FORCE, "whole", "there", "the cluster runs without this member"),
+        (False, FORCE, "whole", "there", "other members run"),
         (False, FORCE, "old copy", "late", SECOND),
         (False, "short", "empty", "there", SECOND),
         (False, "existing", "restored", "there", ""),

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.consensus.loop.rivals import Rivals
+from quorate.consensus.loop.rivals import Origin, Rivals
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.handshake import URGENT, Hello, pack_hello, parse_hello, parse_request
 from quorate.consensus.raft.messages import ConfState
@@ -16,34 +16,46 @@ REMOVED = replace(STRANGER, from_id=2, has_other_leader=True)
 FOREIGN = replace(STRANGER, cluster_id=7, has_other_leader=True)
 
 
+FOUNDED = Origin(True, True, False)
+STARTS = {  # the origin, and whether the member has served
+    "founded": (FOUNDED, True),
+    "forced": (Origin(True, False, False), True),
+    "restored, silent": (Origin(True, False, True), False),
+    "restored, serving": (Origin(True, False, True), True),
+    "restarted": (Origin(False, False, False), True),
+    "restored, restarted": (Origin(False, False, True), True),
+}
+
+
 @pytest.mark.parametrize(
-    ("hello", "at_first_start", "later"),
+    ("hello", "verdicts"),  # for each of STARTS: ends, refuses, or has no evidence
     [
-        (STRANGER, True, True),
-        (replace(STRANGER, to_id=9), True, True),  # this member healed once, so the cluster has another id for it
-        (replace(STRANGER, knows_receiver=False), False, False),
-        (REMOVED, True, False),
-        (FOREIGN, True, False),
-        (replace(REMOVED, has_other_leader=False), False, False),
-        (replace(FOREIGN, has_other_leader=False), False, False),
-        (replace(FOREIGN, knows_receiver=False), False, False),  # a mistyped `member add`
+        (STRANGER, "eerrer"),
+        (replace(STRANGER, has_other_leader=True), "eeeeee"),
+        (replace(STRANGER, to_id=9), "eerrer"),  # this member healed once, so the cluster has another id for it
+        (replace(STRANGER, knows_receiver=False), "------"),
+        (REMOVED, "eeee--"),
+        (FOREIGN, "e-e---"),
+        (replace(REMOVED, has_other_leader=False), "e-----"),
+        (replace(FOREIGN, has_other_leader=False), "e-----"),
+        (replace(FOREIGN, knows_receiver=False), "------"),  # a mistyped `member add`
     ],
 )
-def test_a_sole_voter_judges_a_hello(hello: Hello, at_first_start: bool, later: bool) -> None:
+def test_a_sole_voter_judges_a_hello(hello: Hello, verdicts: str) -> None:
     arrived = parse_hello(parse_request(pack_hello(hello, "m1:2380")))
     assert hello == arrived
-    found = [bool(Rivals(1, ALONE, is_first).evidence(hello, ALONE.conf)) for is_first in (True, False)]
-    assert [at_first_start, later] == found
+    found = [Rivals(1, ALONE, origin).evidence(hello, ALONE.conf, served) for origin, served in STARTS.values()]
+    assert verdicts == "".join("-" if each is None else "e" if each.ends_member else "r" for each in found)
 
 
 @pytest.mark.parametrize("conf", [ConfState(), ConfState((1, 4)), ConfState((1,), (1, 4)), ConfState((4,), (), (1,))])
 def test_members_may_be_added_while_one_of_several_is_away(conf: ConfState) -> None:
-    assert "" == Rivals(1, ALONE, True).evidence(STRANGER, conf)
+    assert Rivals(1, ALONE, FOUNDED).evidence(STRANGER, conf, False) is None
 
 
 @pytest.mark.parametrize("hello", [STRANGER, REMOVED, FOREIGN])
 def test_a_history_that_had_another_member_is_kept(hello: Hello) -> None:
-    judge = Rivals(1, ALONE, True)
+    judge = Rivals(1, ALONE, FOUNDED)
     for membership in (WITH_LEARNER, ALONE):
         judge.note(membership)
-        assert "" == judge.evidence(hello, ALONE.conf)
+        assert judge.evidence(hello, ALONE.conf, False) is None

@@ -91,7 +91,7 @@ def bound(url: str = "http://127.0.0.1:0") -> tuple[socket.socket, int]:
 def end_of(loop, settings: PeerSettings, membership: Membership, listener: tuple[socket.socket, bool]) -> End:
     heard: list[PeerMessage] = []
     receiver = SimpleNamespace(
-        has_empty_log=False, enqueue=heard.extend, has_leader_besides=lambda _: False, other_history_in=lambda _: ""
+        has_empty_log=False, enqueue=heard.extend, has_leader_besides=lambda _: False, other_history_in=lambda _: None
     )
     peers = Peers(loop, settings, membership, set(), lambda: receiver, lambda: None)
     handlers = Handlers(lambda request, _body: answer(request, membership, False, 0), None, None, socket.socket.close)

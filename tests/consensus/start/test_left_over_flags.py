@@ -65,7 +65,7 @@ class World:
     """The files of m1, and the answers of m2 and m3."""
 
     def __init__(self, directory: Path, origin: str) -> None:
-        self.are_there = False
+        self.are_there = self.is_restored = False
         self.own = Config(
             name="m1",
             data_dir=str(directory),
@@ -90,6 +90,7 @@ class World:
 
     def prepare(self, disk: str, config: Config) -> None:
         if disk == "restored":
+            self.is_restored = True
             meta = new_cluster.beginning(replace(config, initial_cluster_state="new"))
             config.wal_path.mkdir(parents=True)
             MetaFiles(config.wal_path).write(meta)
@@ -160,12 +161,15 @@ class World:
 
     def _is_stopped(self, start: Start, own: Membership, has_empty_log: bool) -> bool:
         """Let the others dial, as the peer port decides."""
-        judge = rivals.Rivals(start.meta.member_id, own, start.begins_history)
+        judge = rivals.Rivals(
+            start.meta.member_id, own, rivals.Origin(start.begins_history, start.is_new, self.is_restored)
+        )
         for sender in self.cluster.members.keys() - {self.own_id}:
             is_known = self.cluster.members[self.own_id].is_started
             hello = Hello(URGENT, self.cluster.cluster_id, sender, self.own_id, False, is_known, has_other_leader=True)
-            if evidence := judge.evidence(hello, own.conf):
-                rivals.leave_mark(start.wal.directory, evidence)
+            if evidence := judge.evidence(hello, own.conf, has_served=False):
+                assert evidence.ends_member
+                rivals.leave_mark(start.wal.directory, evidence.text)
                 return True
             status, _ = check_hello(hello, own, start.meta.member_id, has_empty_log)
             assert status is not HTTPStatus.GONE, "a member of the running cluster is told to end"
@@ -212,7 +216,7 @@ def forced(world: World, **flags: Any) -> Start:
 @pytest.mark.parametrize(
     ("disk", "text"),
     [
-        ("whole", r"the cluster runs without this member \(m\d, m\d\).*drop the flag"),
+        ("whole", r"other members run \(m\d, m\d\).*drop the flag"),
         ("empty", "has no data to continue with: drop the flag"),
         ("damaged", "has no data to continue with: drop the flag"),
         ("healing", "has not recovered .* drop the flag"),
@@ -229,24 +233,20 @@ def test_a_refused_force_changes_nothing(tmp_path: Path, disk: str, text: str) -
     assert (disk != "whole") == (world.own.wal_path / lost_log.MARK).exists()
 
 
-@pytest.mark.parametrize(("answering", "index", "is_refused"), [(1, 0, False), (1, 5, True), (2, 0, True)])
-def test_force_is_refused_beside_a_leader_or_a_majority(
-    tmp_path: Path, answering: int, index: int, is_refused: bool
+@pytest.mark.parametrize("advertised", [URLS[:1], ["http://localhost:2380"], ["http://127.0.0.9:2380"]])
+@pytest.mark.parametrize("answering", list(product((False, True), repeat=3)))
+def test_force_is_refused_beside_any_voter_unless_the_data_is_a_copy(
+    tmp_path: Path, answering: tuple[bool, ...], advertised: list[str]
 ) -> None:
     world = World(tmp_path, ORIGINS[0])
     world.prepare("whole", world.own)
-    known = Known(world.cluster.cluster_id, world.cluster.ordered(), index)
-    world.fetch = lambda url, timeout_s: known if url in URLS[1 : 1 + answering] else nobody(url, timeout_s)
-    assert (ENDED if is_refused else ALONE) == world.run(replace(world.own, force_new_cluster=True), "gone")
-
-
-def test_a_copy_at_another_address_may_be_forced_beside_its_cluster(tmp_path: Path) -> None:
-    world = World(tmp_path, ORIGINS[0])
-    world.prepare("whole", world.own)
-    world.are_there = True
-    start = forced(world, initial_advertise_peer_urls=["http://127.0.0.9:2380"])
-    start.wal.close()
-    assert start.begins_history
+    known = Known(world.cluster.cluster_id, world.cluster.ordered())
+    world.fetch = lambda url, timeout_s: known if answering[URLS.index(url)] else nobody(url, timeout_s)
+    config = replace(world.own, force_new_cluster=True, initial_advertise_peer_urls=advertised)
+    is_refused = any(answering[1:]) and not answering[0]
+    assert (ENDED if is_refused else ALONE) == world.run(config, "gone")
+    answering = (False,) * 3  # the service manager tries again, while the others restart
+    assert (MEMBER if is_refused else ALONE) == world.run(config, "gone")
 
 
 @pytest.mark.parametrize("earlier", [(), (False,), (True,), (True, True), (True, False), (False, True)])
