@@ -8,6 +8,13 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
+from quorate.backup.archive import Archive, cluster_of
+from quorate.backup.catalog import History
+from quorate.backup.encryption import Keys
+from quorate.backup.pieces import Header
+from quorate.backup.targets import open_target
+from quorate.node.backups import address_of, check_packages
+
 FILE: Final = "backup.json"  # in the member's directory
 OLD_FILE: Final = "backup-history"  # of release 0.3.0: only the history
 
@@ -30,6 +37,18 @@ class Note:
         with suppress(OSError, ValueError):
             return cls(history=(member_path / OLD_FILE).read_text())
         return cls()
+
+    def end(self, cluster_id: int) -> Header | None:
+        """The last restorable piece of the noted history; without one, of the only history with this cluster id.
+        OSError, and ValueError for an unusable place or key file.
+        """
+        check_packages(address := address_of(self.place))
+        archive = Archive(open_target(address), Keys(Path(self.key_file) if self.key_file else None))
+        names = (
+            [self.history] if self.history else [each for each in archive.histories() if cluster_of(each) == cluster_id]
+        )
+        ends = [last for _, last in History(archive, names[0], {}).spans()] if len(names) == 1 else []
+        return max(ends, key=lambda last: last.position.applied_index, default=None)
 
     def save(self, member_path: Path) -> None:
         with suppress(OSError):  # without the note, the next start compares all records

@@ -40,7 +40,9 @@ class Header:
     unseen: tuple[Period, ...] = ()  # the writer does not know when in these periods the changes were made
     unread: tuple[Period, ...] = ()  # likewise for leases, users and the v2 API
     peers: tuple[tuple[str, ...], ...] = ()  # the peer URLs of each member
-    predecessors: tuple[str, ...] = ()  # `name` of the last piece of each history with this cluster id at the beginning
+    predecessors: tuple[
+        str, ...
+    ] = ()  # `name` of the last piece of related histories at the beginning (`relatives.py`)
     began_empty: bool = False  # the cluster's data was not restored when the history began
     has_lost_files: bool = False  # the target had lost the history; until a full backup is requested
 

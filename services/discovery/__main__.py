@@ -64,16 +64,12 @@ def main() -> None:
 
 def first_settings(config: Config) -> dict[str, Any]:
     """The settings to change before the services start. DiscoveryFailed."""
+    settings = {} if config.join else found(config)
     if config.restore_from_backup and not segment_paths(config.wal_path):
         from quorate.discovery import restoring  # storage is slow to import
 
-        if restoring.is_wanted(config):
-            if config.join:
-                restoring.wait_for_founders(config)
-            else:
-                settings = found(config)
-                return settings | restoring.settings(replace(config, **settings))
-    return joining.settings(config) if config.join else found(config)
+        settings |= restoring.settings(replace(config, **settings))
+    return joining.settings(config) if config.join else settings
 
 
 def found(config: Config) -> dict[str, Any]:

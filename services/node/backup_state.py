@@ -31,7 +31,7 @@ class State:
     verification_obstacle: str = ""  # why the last verification could not run
     retention_problem: str = ""  # why old backups were not deleted
     has_lost_files: bool = False  # the history had disappeared from the target, and was begun again
-    abandoned_history: str = ""  # has this cluster's id, and data that the cluster began without
+    abandoned_history: str = ""  # has data that this cluster began without; several are joined by "and"
     abandoned_revision: int = 0
 
     @classmethod

@@ -7,16 +7,17 @@ from pathlib import Path
 import pytest
 
 from quorate.backup import note
-from quorate.backup.archive import cluster_of
 from quorate.backup.catalog import Point
 from quorate.backup.encryption import MAGIC, Keys
-from quorate.backup.restore import newest
 from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.targets import Directory
+from quorate.discovery import restoring
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import restoration
 from quorate.wire.messages import Op, Origin, pack_chunk, pack_command, stamp
-from tests.backup.world import content_of, key_file, write
+from tests.backup.world import PEERS, content_of, key_file, write
 from tests.storage.member import CLUSTER_ID
 
 
@@ -35,10 +36,18 @@ def ended(world, name, writes=3, **options):
     return node
 
 
-def successor(world, name, of):
+def continued(world, cluster_id=CLUSTER_ID, urls=PEERS):
+    """The history that a founder without data restores; None for a member that has to join."""
+    listed = ",".join(f"m{number}={url}" for number, url in enumerate(urls))
+    config = Config(name="m0", initial_cluster=listed, initial_advertise_peer_urls=list(urls[:1]))
+    found = restoring.find(world.archive, config, cluster_id)
+    return found.piece.partition("/")[0] if found.is_founder else None
+
+
+def successor(world, name, of, **options):
     database = world.restore(of.state.history)
     restoration.renew(database, 1, 1)
-    return ended(world, name, database=database)
+    return ended(world, name, database=database, **options)
 
 
 @pytest.mark.parametrize("kind", ["newest", "revision", "time"])
@@ -204,20 +213,60 @@ def test_a_member_without_a_majority_reports_the_revision_of_the_backup(world):
     survivor.restart_shipper()
     world.run(1)
     assert (5, 11) == (survivor.content()[0], survivor.state.revision)
-    assert 11 == newest.noted_end(note.Note.load(survivor.config.member_path), CLUSTER_ID).position.revision
+    assert 11 == note.Note.load(survivor.config.member_path).end(CLUSTER_ID).position.revision
 
 
-def test_the_history_to_continue_is_the_last_restored_one_whatever_the_clocks_say(world):
-    assert newest.last_head(world.archive, CLUSTER_ID) is None
+def test_the_history_to_continue_is_the_last_restored_one_whatever_clocks_and_tokens_say(world):
+    assert restoring.NOTHING == continued(world)
     node = ended(world, "first")
-    for name in ("second", "third"):
-        assert node.state.history == newest.last_head(world.archive, CLUSTER_ID).history
+    for name, cluster_id in (("second", CLUSTER_ID), ("with a new token", 7), ("fourth", CLUSTER_ID)):
         world.clock.now -= 1000
+        node = successor(world, name, node, cluster_id=cluster_id)
+        assert (node.state.history, "") == (continued(world), node.state.abandoned_history)
+    assert [node.state.history, None] == [continued(world, 9, urls) for urls in (PEERS, PEERS[:1])]
+    with pytest.raises(OperatorError, match="none of the cluster 9 or its members"):
+        continued(world, 9, ("http://elsewhere:2380",))
+
+
+@pytest.mark.parametrize("cluster_id", [CLUSTER_ID, 7], ids=["same id", "same members"])
+@pytest.mark.parametrize("writes", [0, 2])
+def test_an_empty_cluster_names_the_last_history_and_its_restore_ends_the_finding(world, cluster_id, writes):
+    node = ended(world, "first")
+    for name in ("second", "third", "fourth"):
         node = successor(world, name, node)
-        assert "" == node.state.abandoned_history
-    assert node.state.history == newest.last_head(world.archive, CLUSTER_ID).history
-    with pytest.raises(Unreachable, match="none with the cluster id"):
-        newest.last_head(world.archive, cluster_of(node.state.history) + 1)
+    empty = ended(world, "empty", writes, cluster_id=cluster_id)
+    assert node.state.history == empty.state.abandoned_history
+    cured = successor(world, "cured", node, cluster_id=cluster_id)
+    cured.runs, cured.shipper = True, None
+    (cured.config.member_path / note.FILE).unlink()
+    cured.restart_shipper()
+    history = continued(world, cluster_id)
+    write(world, cured, 8)
+    assert (history, "", 6) == (cured.state.history, cured.state.abandoned_history, len(world.histories()))
+
+
+def test_a_cluster_that_began_in_the_mount_point_replaces_nothing(world):
+    lost = ended(world, "lost")
+    world.place.rename(away := world.directory / "away")
+    empty = world.node("empty")
+    write(world, empty, 3)
+    shutil.rmtree(world.place)
+    away.rename(world.place)
+    write(world, empty, 20)
+    assert lost.state.history == empty.state.abandoned_history
+    with pytest.raises(OperatorError, match="both fit"):
+        continued(world)
+
+
+def test_a_replaced_history_needs_no_key(world):
+    world.keys = Keys(old := key_file(world.directory, "old"))
+    first = ended(world, "first")
+    world.keys = Keys(new := key_file(world.directory, "new", old.read_text()))
+    second = successor(world, "second", first)
+    new.write_text("\n".join(new.read_text().splitlines()[:2]))
+    world.keys = Keys(new)
+    third = successor(world, "third", second)
+    assert ("", third.state.history) == (third.state.problem, continued(world))
 
 
 def test_a_history_without_its_first_full_backup_replaces_nothing(world):
@@ -226,7 +275,7 @@ def test_a_history_without_its_first_full_backup_replaces_nothing(world):
     second = world.node("second", database=database)
     second.target.error, second.target.only = OSError(errno.EIO, "Broken"), "full.db"
     world.run(3)
-    assert (2, first.state.history) == (len(world.histories()), newest.last_head(world.archive, CLUSTER_ID).history)
+    assert (2, first.state.history) == (len(world.histories()), continued(world))
 
 
 @pytest.mark.parametrize("rival", ["began empty", "went on after its copy", "is damaged"])
@@ -238,5 +287,15 @@ def test_a_history_to_continue_is_never_guessed(world, rival):
         write(world, first, 3)
     if rival == "is damaged":
         max(Path(world.place, "v1", second.state.history).rglob("*.changes")).write_bytes(b"")
-    with pytest.raises(Unreachable, match="is damaged" if rival == "is damaged" else "both have this cluster's id"):
-        newest.last_head(world.archive, CLUSTER_ID)
+    with pytest.raises(OperatorError, match="both fit"):
+        continued(world)
+
+
+def test_a_full_backup_that_was_cut_is_replaced(world):
+    node = world.node("m1")
+    write(world, node, 3)
+    (full,) = world.files("full.db")
+    full.write_bytes(full.read_bytes()[:-100])
+    write(world, node, 15)
+    world.run(3)
+    assert node.content() == world.restored()

@@ -28,6 +28,7 @@ from tests.storage.member import CLUSTER_ID
 from tests.storage.v2.members import member_of
 
 TURN_S = 0.25
+PEERS = ("http://m1:2380", "http://m2:2380")
 
 
 class Clock:
@@ -96,8 +97,9 @@ def at_once(work):
 class Node:
     """A member and its backup process."""
 
-    def __init__(self, world, name, database=None, keys=None, **settings):
+    def __init__(self, world, name, database=None, keys=None, cluster_id=CLUSTER_ID, **settings):
         self.world = world
+        self.cluster_id = cluster_id
         directory = world.directory / name
         settings = {"data_dir": str(directory), "run_dir": str(directory), "backup_to": str(world.place)} | settings
         self.config = Config(name=name, **settings)
@@ -121,11 +123,12 @@ class Node:
 
     def confirm(self):
         marks = self.member.state.database.marks
-        header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=1, revision=marks.revision)
+        header = rpc_pb2.ResponseHeader(cluster_id=self.cluster_id, member_id=1, revision=marks.revision)
         status = rpc_pb2.StatusResponse(
             header=header, leader=1 if self.leads else 2, raftAppliedIndex=marks.applied_index
         )
-        return (status, rpc_pb2.MemberListResponse()) if self.has_quorum else None
+        members = [rpc_pb2.Member(ID=number, peerURLs=[url]) for number, url in enumerate(PEERS, 1)]
+        return (status, rpc_pb2.MemberListResponse(members=members)) if self.has_quorum else None
 
     def follow(self, other):
         """Apply the entries of another member."""

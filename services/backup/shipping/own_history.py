@@ -12,6 +12,7 @@ from __future__ import annotations
 from contextlib import suppress
 from enum import Enum, auto
 
+from quorate.backup import relatives
 from quorate.backup.archive import Archive, BadFile, Locked, cluster_of, is_history, new_history
 from quorate.backup.pieces import Header
 from quorate.backup.shipping.observer import Observer
@@ -40,8 +41,10 @@ class OwnHistory:
         self._source = source
         self._observer = observer
         self._foreign: set[str] = set()
+        self._restored_from = ""
         with suppress(OSError, ValueError):
-            self._foreign.add(source.path.with_name(RESTORED_FROM).read_text())
+            self._restored_from = source.path.with_name(RESTORED_FROM).read_text()
+            self._foreign.add(self._restored_from)
             self.has_past = True
 
     def head(self, known: Header | None) -> Header | None:
@@ -80,9 +83,15 @@ class OwnHistory:
         self._foreign.add(self.name)
         self.name, self.has_past = "", True
 
-    def namesakes(self) -> list[str]:
-        """The histories with this cluster's id."""
-        return [name for name in self._archive.histories() if cluster_of(name) == self._cluster_id]
+    def predecessors(self, name: str) -> tuple[str, ...]:
+        """The ends that a history names when it begins: all that it replaces, or else those that it abandons."""
+        found = [each for each in self._relatives() if each.name != name]
+        return tuple(each.end for each in (found if self.has_past else relatives.current(self._archive, found)))
+
+    def _relatives(self) -> list[relatives.Relative]:
+        assert self._observer.latest is not None
+        urls = relatives.urls_of(member.peerURLs for member in self._observer.latest[1].members)
+        return relatives.relatives(self._archive, self._cluster_id, urls, self._restored_from)
 
     @property
     def _cluster_id(self) -> int:
@@ -90,19 +99,12 @@ class OwnHistory:
         return self._observer.latest[0].header.cluster_id
 
     def _search(self) -> Header | None:
-        heads: list[Header | None] = []
-        locked: Locked | None = None
-        self.doubts = set()
-        for name in self.namesakes():
-            try:
-                if name not in self._foreign or not self._archive.keys.public:  # no plain text after encrypted files
-                    heads.append(self._archive.head(name))
-            except Locked as error:
-                locked = error
-            except BadFile:
-                continue
-        for head in sorted(filter(None, heads), key=lambda each: -each.position.applied_index):
-            match Relation.FOREIGN if head.history in self._foreign else self.prove(head.position):
+        found, self.doubts = self._relatives(), set()
+        candidates = [each for each in relatives.unreplaced(found) if cluster_of(each.name) == self._cluster_id]
+        candidates = [each for each in candidates if each.name not in self._foreign]
+        heads = [each.head for each in candidates if isinstance(each.head, Header)]
+        for head in sorted(heads, key=lambda each: -each.position.applied_index):
+            match Relation.FOREIGN if self.has_past and relatives.is_blank(head) else self.prove(head.position):
                 case Relation.OWN:
                     self.name = head.history
                     return head
@@ -110,8 +112,9 @@ class OwnHistory:
                     self._foreign.add(head.history)
                 case doubt:
                     self.doubts.add(doubt)
-        if locked is not None:
-            raise locked
+        for each in candidates if self._archive.keys.public else found:  # no plain text after encrypted files
+            if isinstance(each.head, Locked):
+                raise each.head
         return None
 
     def _compare(self, position: Position) -> Relation:

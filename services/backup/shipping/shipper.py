@@ -236,10 +236,9 @@ class Shipper:
         if (head := self.survey.head) is not None and head.history == history:
             names = ("elapsed_ms", "predecessors", "began_empty", "has_lost_files")
             return {name: getattr(head, name) for name in names}
-        ends = (self._archive.end(name) for name in self._history.namesakes() if name != history)
         return {
-            "predecessors": tuple(filter(None, ends)),
-            "began_empty": not (self._history.name or self._history.has_past),
+            "predecessors": self._history.predecessors(history),
+            "began_empty": not self._history.has_past,
             "has_lost_files": self._emptied_at < inf,
         }
 

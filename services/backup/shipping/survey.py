@@ -35,6 +35,7 @@ class Survey:
         self._clock = clock
         self._checked_at = self._audited_at = -inf
         self._stored_verdict = Verdict()
+        self._sizes = "", 0  # a segment, and the first size that its full backup had
 
     def record(self, head: Header | None) -> None:
         """Adopt the newest piece that was just found or stored."""
@@ -49,7 +50,7 @@ class Survey:
                 self._read_verdict(head)
                 self._checked_at = now
             if not is_audited or self.base is None:
-                self.base, self._audited_at = self._archive.base(head), now
+                self.base, self._audited_at = self._audit(head), now
                 state.abandoned_history, state.abandoned_revision = self._abandoned(head)
             state.has_lost_files = head.has_lost_files
         if head != before:
@@ -72,12 +73,20 @@ class Survey:
             self._stored_verdict = stored
             self.note_verdict(stored)
 
+    def _audit(self, head: Header) -> Base | None:
+        """A full backup whose size has changed is damaged."""
+        if (base := self._archive.base(head)) is not None and self._sizes[0] != base.header.segment:
+            self._sizes = base.header.segment, base.size_bytes
+        return base if base is not None and base.size_bytes == self._sizes[1] else None
+
     def _abandoned(self, head: Header) -> tuple[str, int]:
-        """A history and its revision, if this cluster began without data beside it and no other cluster writes it."""
+        """The histories beside which this cluster began without data, and their highest revision. A history that has
+        grown since is another cluster's.
+        """
+        revisions: dict[str, int] = {}
         for end in head.predecessors if head.began_empty else ():
-            name = end.partition("/")[0]
             with suppress(BadFile):
-                other = self._archive.head(name)
+                other = self._archive.head(end.partition("/")[0])
                 if other is not None and other.name == end and other.position.revision > 1:
-                    return name, other.position.revision
-        return "", 0
+                    revisions[other.history] = other.position.revision
+        return " and ".join(sorted(revisions)), max(revisions.values(), default=0)

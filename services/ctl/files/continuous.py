@@ -75,10 +75,12 @@ def as_sentences() -> Iterator[None]:
         raise click.ClickException(sentence(error)) from error
 
 
-def warn(restoration: Restoration) -> None:
-    """Print what the operator has to know about a finished restore."""
+def warn_of_files(restoration: Restoration) -> None:
     for fault in restoration.bad.values():
         click.echo(f"Warning: {fault}; the restore did without it", err=True)
+
+
+def _warn_of_tables(restoration: Restoration) -> None:
     if restoration.reached.doubt:
         since, until = map(time_text, restoration.reached.doubt)
         click.echo(
@@ -111,7 +113,8 @@ def restore_command(places: tuple[str, ...], *, only_lists: bool, **settings: An
         meta = new_cluster.beginning(config)
         restoration.choose()
         directory.create(config, options, meta, restoration.write_database)
-    warn(restoration)
+    warn_of_files(restoration)
+    _warn_of_tables(restoration)
     log_members(meta)
     time_ms, revision, *_ = restoration.reached
     click.echo(f"restored revision {revision} to {config.data_dir}; its last change was at {time_text(time_ms)}")

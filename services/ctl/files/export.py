@@ -59,6 +59,7 @@ def _database(backup: str, moment: dict[str, Any], drafts: Path, stack: ExitStac
     if Path(backup).is_dir() or (":" in backup.partition("/")[0] and not Path(backup).exists()):
         restored = continuous.restoration_of(backup, moment)
         restored.write_database(drafts / "db")
+        continuous.warn_of_files(restored)
         return drafts / "db"
     if flags := [name for name, value in moment.items() if value is not None]:
         raise BadArguments(f"--{flags[0].replace('_', '-')} needs a continuous backup, and {backup} is no directory")

@@ -76,7 +76,6 @@ def _inspect(config: Config, locks: ExitStack) -> Survivor:
 def _compare_with_backup(config: Config, survivor: Survivor) -> bool:
     """Say how the member's continuous backup compares with its data. Returns True if the backup has more."""
     from quorate.backup.note import Note
-    from quorate.backup.restore.newest import noted_end
     from quorate.storage.backup.changes import Marks, Source, Unreadable
 
     note, name, log_index = Note.load(config.member_path), _name(survivor), survivor.position[1]
@@ -84,7 +83,7 @@ def _compare_with_backup(config: Config, survivor: Survivor) -> bool:
         return False
     words = ["quorateutl", "restore", note.place, *([f"--backup-key-file={note.key_file}"] if note.key_file else [])]
     try:
-        end = noted_end(note, survivor.membership.cluster_id)
+        end = note.end(survivor.membership.cluster_id)
     except (OSError, ValueError) as error:
         end = None
         _echo(f"Warning: cannot read the continuous backup: {error}")

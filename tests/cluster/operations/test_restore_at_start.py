@@ -13,7 +13,7 @@ from tests.cluster.operations.test_continuous_backup import ctl, hash_of, lose, 
 
 
 def flags(place):
-    return f"--backup-to={place}", "--restore-from-backup", "--backup-verify-interval=0"
+    return f"--backup-to={place}", "--restore-from-backup", "--backup-verify-interval=0", "--backup-interval=500ms"
 
 
 def shipped(nodes, value):
@@ -78,6 +78,7 @@ def test_a_founder_waits_for_the_members_that_joined_it(tmp_path):
             revision = shipped([founder, joiner], b"v")
             for node in (founder, joiner):
                 lose(node)
+            founder._flags += (f"--join=http://{joiner.endpoint}",)  # as the manual advises
             founder.start(wait=False)
             wait_until(lambda: f"may have data: {joiner.peer_url}" in founder.log, "it waits for the joiner")
             start([founder, joiner])
@@ -118,6 +119,14 @@ def test_an_interrupted_restore_begins_again(tmp_path, left):
                 path.unlink()
         node.start()
         assert ((b"v", revision + BUMP), False) == (read(node), draft.exists())
+
+
+def test_a_left_over_force_is_refused_before_the_restore(tmp_path):
+    node = Node(*flags(tmp_path), "--force-new-cluster")
+    try:
+        assert (1, True) == (node.start(wait=False).process.wait(60), "drop that flag" in node.log)
+    finally:
+        node.remove()
 
 
 def test_a_backup_that_cannot_be_restored_ends_the_start_with_its_reason(tmp_path):
