@@ -31,7 +31,8 @@ def advise(survey: Survey) -> Iterator[Finding]:
     larger = 2 * max(status["quota_bytes"], status["db_bytes"])
     facts: Facts = {"percent": percent, "cause": cause, "larger": str(larger)}
     otherwise = f"delete keys, or restart each member with --quota-backend-bytes={larger}; then run doctor again"
-    freeing = [survey.ctl("defrag", "--cluster"), *([survey.ctl("alarm", "disarm")] if is_full else [])]
+    is_corrupt = any(report.has("corrupt") for report in survey.reports)
+    freeing = [survey.ctl("defrag", "--cluster"), *[survey.ctl("alarm", "disarm")] * (is_full and not is_corrupt)]
     match cause:
         case "free":
             advice, commands = "the data fits, so no history has to go: defragment", freeing
@@ -50,6 +51,7 @@ def advise(survey: Survey) -> Iterator[Finding]:
             )
             commands = [survey.ctl("usage")]
     if is_full:
+        advice += ". Repair the corrupt member before you end the alarm: that also ends CORRUPT" * is_corrupt
         yield Finding("bad", "no-space", f"the alarm NOSPACE refuses writes, and {advice}", facts, commands)
     else:
         yield Finding("warning", "quota", f"{percent} % of the quota is used, and {advice}", facts, commands)

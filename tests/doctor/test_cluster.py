@@ -168,6 +168,14 @@ def test_history_is_dropped_only_if_it_holds_the_space(kind: str, in_use: int, s
     )
 
 
+@pytest.mark.parametrize("in_use", [50, 95])
+@pytest.mark.parametrize("other", ["quota", "corrupt"])
+def test_the_alarms_are_not_ended_while_a_member_is_corrupt(in_use: int, other: str) -> None:
+    findings = [own("bad", "no-space"), own("bad", other)]
+    advice = found(*(report(n, db_bytes_in_use=in_use, findings=findings) for n in (1, 2, 3)), usage=usage(10, 70))
+    assert (other != "corrupt") == any("disarm" in command for each in advice for command in each.commands)
+
+
 OWN = {each.type: each for facts, _ in test_member.CASES for each in test_member.found(**facts)}
 OWN |= {each.type: each for each in of_backup(State(abandoned_history="h", abandoned_revision=9), 0)}
 OWN |= {kind: Finding("bad", kind, "text") for kind in (*cures.CURES.keys() - OWN.keys(), "of-a-later-release")}
