@@ -43,6 +43,11 @@ class Viewer(NamedTuple):
     users_checked: bool
     v2_is_open: bool
 
+    @property
+    def sees_names(self) -> bool:
+        """Whether the caller may see the errors and names of the backup's target."""
+        return not self.users_checked if self.may_manage is None else self.may_manage
+
 
 class Basis(NamedTuple):
     """The status and the members, as far as the caller may see them."""
@@ -137,7 +142,7 @@ async def examine(node: NodeView, config: Config | None, known: Basis, viewer: V
     state = machine.backup_state
     further: list[Finding] = []
     if state is not None and (viewer.is_known or not status.leader):
-        further += backup.of_backup(state, machine.backup_age_s)
+        further += backup.of_backup(state if viewer.sees_names else backup.without_names(state), machine.backup_age_s)
     answer = {
         "member": f"{status.header.member_id:x}",
         "name": next((each["name"] for each in members if each["this"]), ""),

@@ -7,15 +7,30 @@ members are made in `compare`, with their commands.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from quorate.doctor.findings import Facts, Finding
-from quorate.doctor.shell import quote, remarked
+from quorate.doctor.shell import quote, remarked, unknown
 from quorate.doctor.survey import Case, Cure, Report, Survey
 from quorate.node.backup_state import State
 
 LAG_S: Final = 28.0  # beyond the interval between two pieces; a takeover needs up to eight
 OF_ALL: Final = ("backup-damaged", "backup-lost", "backup-abandoned")  # all members know these from the target
+HIDDEN_REASON: Final = "only root sees the reason"
+HIDDEN_HISTORY: Final = "BACKUP_HISTORY"  # the variable for it in a command
+
+
+def without_names(state: State) -> State:
+    """The state for a caller who may not manage the cluster. Errors name paths, buckets and hosts."""
+    return replace(
+        state,
+        problem="this member lacks a key of the backup" if state.is_locked else state.problem and HIDDEN_REASON,
+        verification_problem=state.verification_problem and HIDDEN_REASON,
+        verification_obstacle=state.verification_obstacle and HIDDEN_REASON,
+        retention_problem=state.retention_problem and HIDDEN_REASON,
+        abandoned_history=state.abandoned_history and HIDDEN_HISTORY,
+    )
 
 
 def of_backup(state: State, age_s: float) -> Iterator[Finding]:
@@ -98,5 +113,9 @@ def restore(report: Report, *flags: str, history: str = "") -> str:
     """The command that reads the backup of this member. `flags` are quoted."""
     history = history or report.setting("backup_history")
     named = {"--history": history, "--backup-key-file": report.setting("backup_key_file")}
-    given = [quote(f"{flag}={value}") for flag, value in named.items() if value]
+    given = [
+        f"{flag}={unknown(value)}" if value == HIDDEN_HISTORY else quote(f"{flag}={value}")
+        for flag, value in named.items()
+        if value
+    ]
     return " ".join(["quorateutl restore", report.word("backup_to"), *given, *flags])

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.ctl import quoratectl
 from quorate.doctor import cluster, cures
-from quorate.doctor.backup import of_backup
+from quorate.doctor.backup import of_backup, without_names
 from quorate.doctor.findings import FAULTS, Finding
 from quorate.doctor.shell import REMARK, Shell
 from quorate.doctor.survey import Report, Survey
@@ -202,6 +202,17 @@ def test_a_finding_of_a_member_appears_with_commands_that_exist(kind: str) -> No
         if program == "quoratectl":
             command = quoratectl.cli.get_command(click.Context(quoratectl.cli), words[2])
             assert words[3] in command.commands if isinstance(command, click.Group) else command
+
+
+@pytest.mark.parametrize(("is_locked", "age_s"), [(True, 0), (False, 0), (False, 99)])
+def test_the_findings_of_the_backup_need_none_of_its_names(is_locked: bool, age_s: int) -> None:
+    texts: dict[str, Any] = {name: "secret" for name, value in asdict(State()).items() if isinstance(value, str)}
+    state = State(is_locked=is_locked, **texts)
+    hidden = [asdict(each) for each in of_backup(without_names(state), age_s)]
+    assert [each.type for each in of_backup(state, age_s)] == [each["type"] for each in hidden]
+    advice = found(*TWO, report(3, findings=hidden))
+    assert "secret" not in str(advice)
+    assert 'restore "${BACKUP_TO:?}" --history="${BACKUP_HISTORY:?}" ' in advice[0].commands[0]
 
 
 @pytest.mark.parametrize("name", ["a b;c", "a'$(b)`c`", "a  # b", "a\nb", "-a"])

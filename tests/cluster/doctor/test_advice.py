@@ -150,3 +150,26 @@ def test_the_route_asks_all_members_for_a_caller_with_a_token() -> None:
         wait_until(lambda: "ETCD_DISCOVERY_USER" in str(route()), "the member is missed")
         second.kill()
         plain.named("no-majority")  # without a login
+
+
+def test_only_root_sees_the_errors_of_the_backup(tmp_path) -> None:
+    (tmp_path / "customer").touch()
+    with site(2, f"--backup-to={tmp_path / 'customer' / 'backup'}") as plain:
+        first, second = plain.nodes
+
+        def shown(*login: str) -> str:
+            """The findings about the backup."""
+            findings = plain.http("GET", "/v1/status", auth=login or None).json().get("findings", [])
+            return "".join(str(each) for each in findings if each["type"].startswith("backup-"))
+
+        second.kill()
+        wait_until(lambda: not first.metric("etcd_server_has_leader"), "there is no leader")
+        wait_until(lambda: "customer" in shown(), "all see the reason while users are not checked")
+        second.start()
+        first.wait_ready()
+        plain.paste(*(f"quoratectl {words}" for words in ("user add ann:other", *USERS)))
+        wait_until(lambda: "customer" in shown("root", "secret"), "root sees the reason")
+        for_ann = shown("ann", "other")
+        second.kill()
+        for_anybody = wait_until(shown, "a member without a leader needs no login")
+        assert [(True, False)] * 2 == [("only root" in text, "customer" in text) for text in (for_ann, for_anybody)]
