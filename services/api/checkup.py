@@ -7,6 +7,7 @@ the one that asks for it.
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import os
 import shutil
 import time
@@ -24,6 +25,7 @@ from quorate.doctor.findings import Answer, Finding
 from quorate.doctor.samples import Samples
 from quorate.node.backup_state import State
 from quorate.node.disk import quarantine
+from quorate.node.places import RENDERED_FILE
 from quorate.node.process import board
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
@@ -60,6 +62,7 @@ class Basis(NamedTuple):
 class Machine:
     """The facts that need the disk."""
 
+    instance: str | None = None
     free_bytes: int | None = None
     has_quarantine: bool = False
     certificates: str = ""  # metrics of the client port
@@ -146,6 +149,7 @@ async def examine(node: NodeView, config: Config | None, known: Basis, viewer: V
     answer = {
         "member": f"{status.header.member_id:x}",
         "name": next((each["name"] for each in members if each["this"]), ""),
+        "instance": machine.instance,
         "version": status.version,
         "revision": status.header.revision,
         "compact_revision": max(1, int(figures.get("etcd_debugging_mvcc_compact_revision", 1))),
@@ -182,6 +186,9 @@ def _machine(config: Config | None) -> Machine:
     machine = Machine()
     if config is None:
         return machine
+    with suppress(OSError):
+        written = (config.run_path / RENDERED_FILE).stat()  # once at each start of the node
+        machine.instance = hashlib.sha256(f"{written.st_ino} {written.st_mtime_ns}".encode()).hexdigest()[:16]
     directories = config.database_path.parent, config.wal_path
     with suppress(OSError):
         disks = [shutil.disk_usage(directory) for directory in directories]

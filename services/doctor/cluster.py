@@ -11,7 +11,7 @@ from dataclasses import asdict
 from typing import Final
 from urllib.parse import urlsplit
 
-from quorate.doctor import backup, cures, samples, space
+from quorate.doctor import backup, cures, histories, samples, space
 from quorate.doctor.findings import Answer, Facts, Finding, has_fault, name_of, worst_first
 from quorate.doctor.member import certificates
 from quorate.doctor.shell import quote, remarked, unknown
@@ -24,8 +24,10 @@ EXPLAINS_NO_LEADER: Final = ("down", "hang", "healing")
 
 
 def diagnose(survey: Survey) -> list[Finding]:
-    """All findings, the worst first."""
-    found = [*_quorum(survey), *_members(survey), *_strangers(survey), *space.advise(survey), *_reported(survey)]
+    """All findings, the worst first. Servers of different clusters get no other advice, because it would choose a side."""
+    if apart := list(histories.compare(survey)):
+        return apart
+    found = [*_quorum(survey), *_members(survey), *_endpoints(survey), *space.advise(survey), *_reported(survey)]
     found += [*_clocks(survey), *_versions(survey), *backup.compare(survey)]
     if not has_fault(found) and not any(report.has("unchecked") for report in survey.reports):
         names = survey.names(survey.reports)
@@ -185,17 +187,12 @@ def _unexamined(survey: Survey, member: Answer, facts: Facts) -> Finding:
     return Finding("warning", "unexamined", f"{text}: check its api process and its client URL", facts, [command])
 
 
-def _strangers(survey: Survey) -> Iterator[Finding]:
+def _endpoints(survey: Survey) -> Iterator[Finding]:
     best = survey.best
     listed = {address(url) for member in best.members for url in member["client_urls"]}
     for endpoint, reason in survey.failures.items():
         if address(endpoint) not in listed:
             yield Finding("warning", "endpoint", f"the endpoint {endpoint} gave no report ({reason})")
-    for report in survey.reports:
-        if best.members and report.id and survey.member_of(report) is None and not report.has("healing"):
-            name, by = survey.name(report), survey.name(best)
-            text = f"{name} at {report.endpoint} is no member of the cluster of {by}: stop it, or correct --endpoints"
-            yield Finding("bad", "stranger", text, {"member": name, "endpoint": report.endpoint, "by": by})
 
 
 def _reported(survey: Survey) -> Iterator[Finding]:

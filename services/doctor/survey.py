@@ -30,6 +30,16 @@ class Report:
     def leads(self) -> bool:
         return bool(self.status.get("leader") == self.id)
 
+    @property
+    def server(self) -> tuple[str, ...]:
+        """Equal for the reports of one server at several addresses. Older releases differ only in name and URLs."""
+        if not self.id:
+            return (address(self.endpoint),)
+        if "instance" in self.status:
+            return self.id, self.status["instance"]
+        urls = (url for member in self.members if member["id"] == self.id for url in member["client_urls"])
+        return self.id, self.status["name"], *urls
+
     def has(self, *types: str) -> bool:
         """Whether the member has a finding of one of these types."""
         return any(finding["type"] in types for finding in self.status["findings"])

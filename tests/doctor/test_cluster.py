@@ -50,6 +50,11 @@ def alone(**facts: Any) -> Report:
     return survivor
 
 
+def listing(one: Report, *numbers: int) -> Report:
+    """The same with only these members."""
+    return replace(one, members=[each for each in one.members if int(each["id"][1:]) in numbers])
+
+
 DOWN = {"connected": False}
 TWO = report(1), report(2)
 LEARNER = [own("note", "learner", member="m3")]
@@ -77,6 +82,14 @@ CASES = [
     ([report(n, DOWN, leader=None) for n in (1, 2)], ["bad no-leader", "warning silent"]),
     ([alone()], ["bad no-majority", "warning silent", "warning silent"]),
     ([*TWO, report(3), report(4)], ["bad stranger"]),
+    ([listing(report(1), 1), report(2, leader=None)], ["bad stranger"]),
+    ([*TWO, report(3), report(1)], ["bad same-id"]),
+    ([listing(report(1), 1), report(2, leader="a2", term=3), report(3, leader="a2", term=3)], ["bad two-clusters"]),
+    ([listing(report(1), 1), report(2)], ["bad two-clusters"]),
+    ([report(1), report(2, leader="a2"), report(3)], ["bad two-clusters"]),
+    ([report(1), report(2, leader="a2", term=3), report(3)], ["good well"]),  # an election
+    ([report(1, leader="a3"), listing(report(2, leader="a3"), 1, 2)], ["warning unexamined"]),  # a change in flight
+    ([*TWO, listing(report(3), 1)], ["good well"]),  # it replays the log
     ([*TWO, report(3, findings=[own("note", "unchecked")])], ["note unchecked"]),
     (
         [report(n, settings={"backup_to": "/b", "backup_key_file": "key" * (n > 1)}) for n in (1, 2, 3)],
@@ -102,6 +115,13 @@ def test_reports_have_their_findings(reports: list[Report], kinds: list[str]) ->
 @pytest.mark.parametrize(("bounds", "kind"), [((3, 4), "clock"), ((-4, -3), "clock"), ((-9, 9), "well")])
 def test_a_slow_answer_is_no_wrong_clock(bounds: tuple[float, float], kind: str) -> None:
     assert kind == found(replace(report(1), clock_s=(-0.5, 0.5)), report(2), replace(report(3), clock_s=bounds))[0].type
+
+
+@pytest.mark.parametrize("other", [{"leader": None}, {"leader": "a2"}, {"member": "a1"}])
+@pytest.mark.parametrize("term", [1, 3])
+def test_two_histories_get_both_revisions_and_no_command(other: dict[str, Any], term: int) -> None:
+    (finding,) = found(listing(report(1, revision=2, term=term), 1), report(2, revision=700, **other))
+    assert ([], {"2", "700"}) == (finding.commands, set(re.findall(r"\(revision (\d+)\)", finding.text)))
 
 
 def test_a_member_that_is_connected_or_refuses_the_caller_is_not_lost() -> None:

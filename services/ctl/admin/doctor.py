@@ -23,7 +23,7 @@ from quorate.doctor import space
 from quorate.doctor.cluster import diagnose
 from quorate.doctor.findings import Answer, has_fault
 from quorate.doctor.shell import FILES, REMARK, ROOT, Shell, quote, variable_of
-from quorate.doctor.survey import Foreign, Report, Survey, address, read_report
+from quorate.doctor.survey import Foreign, Report, Survey, read_report
 
 USAGE_S: Final = 30.0  # the limit of /v1/usage
 OPENSSL_PLACE: Final = re.compile(r" ?\(_ssl\.c:\d+\)|_ssl\.c:\d+: ")
@@ -58,7 +58,7 @@ def _bare(commands: Iterable[str]) -> list[str]:
 def _survey(settings: Settings) -> Survey:
     """Query the endpoints, then the members that they list."""
     user, _ = credentials(settings.user, settings.password, settings.prompt)  # prompts before the threads start
-    reports: dict[str, Report] = {}  # by member id, or by endpoint if the member knows none
+    reports: dict[tuple[str, ...], Report] = {}  # by server
     failures: dict[str, str] = {}
     refusing: set[str] = set()
 
@@ -70,13 +70,14 @@ def _survey(settings: Settings) -> Survey:
                     if answer.status != BAD_CONNECTION:
                         refusing.add(endpoint)
                 else:
-                    reports.setdefault(answer.id or address(endpoint), answer)
+                    reports.setdefault(answer.server, answer)
 
     query(list(settings.all_endpoints()))
     if not reports:
         reasons = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in failures.items())
         raise Failure(f"no member gave a report ({reasons})", BAD_CONNECTION)
-    others = (member for report in reports.values() for member in report.members if member["id"] not in reports)
+    answered = {report.id for report in reports.values()}
+    others = (member for report in reports.values() for member in report.members if member["id"] not in answered)
     query(sorted({url for member in others for url in member["client_urls"]} - failures.keys()))
     survey = Survey(list(reports.values()), failures, _shell(settings, user), refusing)
     return replace(survey, usage=_usage(settings, survey.best)) if space.needs_usage(survey.reports) else survey

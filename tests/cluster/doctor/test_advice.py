@@ -173,3 +173,19 @@ def test_only_root_sees_the_errors_of_the_backup(tmp_path) -> None:
         second.kill()
         for_anybody = wait_until(shown, "a member without a leader needs no login")
         assert [(True, False)] * 2 == [("only root" in text, "customer" in text) for text in (for_ann, for_anybody)]
+
+
+def test_two_servers_with_one_id_are_told_from_one_server_with_two_addresses() -> None:
+    with site(1) as plain:
+        node = plain.nodes[0]
+        assert [] == faults(ask_command(f"{node.endpoint},{plain.url()}"))
+        with site(1, start=False) as other:
+            twin = other.nodes[0]
+            twin.flags += (
+                f"--name={node.name}",
+                f"--initial-advertise-peer-urls={node.peer_url}",
+                f"--initial-cluster={node.name}={node.peer_url}",
+                f"--advertise-client-urls={plain.url()}",
+            )
+            other.cluster.start()
+            assert ["same-id"] == [each["type"] for each in ask_command(f"{plain.url()},{other.url()}")]

@@ -91,6 +91,9 @@ class Status(Model):
 
     member: str = Field(description="Id of this member.")
     name: str = Field(description="Name of this member.")
+    instance: str | None = Field(
+        default=None, description="Differs between two servers with one id, and after each start of the node."
+    )
     version: str = Field(description="Release of etcd whose API the member serves.")
     revision: int = Field(description=REVISION)
     compact_revision: int = Field(description="The oldest revision that can be read.")
