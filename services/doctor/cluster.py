@@ -21,6 +21,7 @@ CLOCK_APART_S: Final = 2.0  # the Date header has whole seconds
 JUDGED_HERE: Final = frozenset({"well", "no-leader", "unreached", "peer-url", *space.TYPES})
 OF_ALL: Final = frozenset({"corrupt", "behind", "learner", "too-old", "alone", "open", *backup.OF_ALL})  # appear once
 EXPLAINS_NO_LEADER: Final = ("down", "hang", "healing")
+GIVE_ALL: Final = "give all members to `quoratectl doctor --endpoints`"
 
 
 def diagnose(survey: Survey) -> list[Finding]:
@@ -44,13 +45,25 @@ def _quorum(survey: Survey) -> Iterator[Finding]:
                 )
                 yield Finding("bad", "cut-off", text, {"member": survey.name(report)})
         return
+    if not survey.best.members:
+        name = survey.names(survey.reports)
+        text = f"{name} has no list of the members, so the others could not be asked: {GIVE_ALL}"
+        yield Finding("warning", "unasked", text, {"member": name, "cause": "list"})
+        return
     voters = [member for member in survey.best.members if not member["learner"]]
     running = sum(_may_vote(survey, member) for member in voters)
     needed = len(voters) // 2 + 1
     text = f"there is no leader, so nothing can be written: {running} of {len(voters)} voters answer"
     facts: Facts = {"running": running, "voters": len(voters)}
-    if running >= needed or not voters:
+    if running >= needed:
         yield Finding("bad", "no-leader", f"{text}; check the peer ports and the logs", facts, [survey.ctl("doctor")])
+    elif any(member in voters and not _may_vote(survey, member) for member in survey.unasked):
+        name = survey.names(survey.reports)
+        text = (
+            f"{name} knows no leader and reaches only {running} of {len(voters)} voters. The others could not be asked "
+            f"and may still serve: {GIVE_ALL}"
+        )
+        yield Finding("bad", "no-majority", text, facts | {"member": name, "needed": needed, "cause": "unasked"})
     else:
         text += f", and {needed} are needed. Start the others. Only if they are lost for good, stop all survivors and"
         yield _without_majority(survey, text, facts | {"needed": needed})
@@ -168,6 +181,9 @@ def _absent(survey: Survey, member: Answer) -> Finding:
             f"{name} runs, but is not reached by {by} at {urls}: check its log, the firewall and the peer certificates"
         )
         return Finding("warning", "unreached", text, facts, [survey.shell.ctl(member["client_urls"][0], "doctor")])
+    if member in survey.unasked:
+        text = f"{name} is not connected to {by} and could not be asked: start it, or {GIVE_ALL}"
+        return Finding("warning", "unasked", text, facts)
     if "leader" not in best.status or not urls:  # a caller without a login sees no addresses
         return Finding("warning", "silent", f"{name} does not answer{reason}: start it", facts)
     if not member["name"]:

@@ -80,6 +80,23 @@ class Survey:
 
         return max(self.reports, key=rank)
 
+    @property
+    def unasked(self) -> list[Answer]:
+        """The members without a report for which no address was tried. Members that never started have none.
+
+        A caller without a login sees no addresses, so as many dead endpoints as there are such members count for them.
+        """
+        members, failed = self.best.members, set(map(address, self.failures))
+        started = (each for each in members if each["client_urls"] or not each["peer_urls"])
+        missing = [
+            each
+            for each in started
+            if not self.report_of(each) and failed.isdisjoint(map(address, each["client_urls"]))
+        ]
+        listed = (url for each in members for url in each["client_urls"])
+        dead = failed - {address(url) for url in (*listed, *self.refusing)}
+        return missing if len(dead) < len(missing) else []
+
     def report_of(self, member: Answer) -> Report | None:
         return next((report for report in self.reports if _describes(report, member)), None)
 

@@ -41,7 +41,10 @@ def own(level: str, kind: str, **facts: Any) -> dict[str, Any]:
 
 
 def found(*reports: Report, **more: Any) -> list[Finding]:
-    return [each for each in cluster.diagnose(Survey(reports, {}, **more)) if each.type != "open"]
+    """By default, each client URL without a report has failed."""
+    silent = (member for member in reports[0].members if member["id"] not in [each.id for each in reports])
+    more.setdefault("failures", {url: "refused" for member in silent for url in member["client_urls"]})
+    return [each for each in cluster.diagnose(Survey(reports, **more)) if each.type != "open"]
 
 
 def alone(**facts: Any) -> Report:
@@ -55,6 +58,10 @@ def listing(one: Report, *numbers: int) -> Report:
     return replace(one, members=[each for each in one.members if int(each["id"][1:]) in numbers])
 
 
+def without_login(one: Report) -> Report:
+    return replace(one, members=[each | {"name": "", "peer_urls": [], "client_urls": []} for each in one.members])
+
+
 DOWN = {"connected": False}
 TWO = report(1), report(2)
 LEARNER = [own("note", "learner", member="m3")]
@@ -66,7 +73,11 @@ CASES = [
     ([report(1, DOWN), report(2, DOWN)], ["warning silent"]),
     (
         [
-            report(n, DOWN | {"name": "", "learner": True}, findings=[own("note", "learner", member="a3")])
+            report(
+                n,
+                DOWN | {"name": "", "client_urls": [], "learner": True},
+                findings=[own("note", "learner", member="a3")],
+            )
             for n in (1, 2)
         ],
         ["warning unstarted"],
@@ -81,6 +92,8 @@ CASES = [
     ),
     ([report(n, DOWN, leader=None) for n in (1, 2)], ["bad no-leader", "warning silent"]),
     ([alone()], ["bad no-majority", "warning silent", "warning silent"]),
+    ([without_login(alone())], ["bad no-majority", "warning unasked", "warning unasked"]),
+    ([listing(report(3, leader=None, findings=[own("bad", "down")]))], ["bad down", "warning unasked"]),
     ([*TWO, report(3), report(4)], ["bad stranger"]),
     ([listing(report(1), 1), report(2, leader=None)], ["bad stranger"]),
     ([*TWO, report(3), report(1)], ["bad same-id"]),
@@ -130,10 +143,24 @@ def test_a_member_that_is_connected_or_refuses_the_caller_is_not_lost() -> None:
 
 
 def test_a_member_without_a_shown_name_is_not_removed() -> None:
-    anonymous = report(1, DOWN)
-    for member in anonymous.members:
-        member |= {"name": "", "peer_urls": [], "client_urls": []}
-    assert [] == [command for each in found(anonymous) for command in each.commands]
+    assert [] == [command for each in found(without_login(report(1, DOWN))) for command in each.commands]
+
+
+@pytest.mark.parametrize(
+    ("tried", "refusing", "is_lost"),
+    [([], [], False), (["x:1"], [], False), (["x:1", "y:1"], ["y:1"], False), (["x:1", "y:1"], [], True)],
+)
+@pytest.mark.parametrize("survivor", [alone(), without_login(alone())])
+def test_a_loss_is_advised_only_about_members_that_were_asked(
+    survivor: Report, tried: list[str], refusing: list[str], is_lost: bool
+) -> None:
+    advice = str(found(survivor, failures=dict.fromkeys(tried, "refused"), refusing=set(refusing)))
+    assert [is_lost] * 2 == ["recover" in advice, "does not answer" in advice]
+
+
+def test_a_member_that_was_not_asked_is_not_replaced() -> None:
+    (finding,) = found(report(1, DOWN), report(2, DOWN), failures={})
+    assert ("unasked", []) == (finding.type, finding.commands)
 
 
 LOSSES = [

@@ -149,7 +149,8 @@ def test_the_route_asks_all_members_for_a_caller_with_a_token() -> None:
         third.kill()
         wait_until(lambda: "ETCD_DISCOVERY_USER" in str(route()), "the member is missed")
         second.kill()
-        plain.named("no-majority")  # without a login
+        assert [] == plain.named("no-majority")["commands"]  # without a login, and so without the others' addresses
+        assert "recover" in ask_command(",".join(map(plain.url, plain.nodes)))[0]["text"]
 
 
 def test_only_root_sees_the_errors_of_the_backup(tmp_path) -> None:

@@ -70,7 +70,10 @@ async def examine_members(request: Request, store: Reader) -> Diagnosis:
 
 
 async def _ask(store: Store, request: Request, member: Member, viewer: Viewer) -> Report | dict[str, peers.Failure]:
-    """The report of another member, or the failure of each of its client URLs."""
+    """The report of another member, or the failures of its client URLs.
+
+    A URL at which another member answers has no failure, as this member was not asked: all may advertise localhost.
+    """
     config, desk = store.services.config, store.services.desk
     if desk and member.connected and (found := await desk.examine(int(member.id, 16), viewer.may_manage)):
         return Report(next(iter(member.client_urls), ""), found.status, found.members, clock_s=found.clock_s)
@@ -83,8 +86,6 @@ async def _ask(store: Store, request: Request, member: Member, viewer: Viewer) -
             failures[url] = answer
         elif answer.id in ("", member.id) or answer.has("healing"):
             return answer
-        else:  # all members may advertise localhost
-            failures[url] = peers.Failure("another member answers there", has_answered=False)
     return failures
 
 
