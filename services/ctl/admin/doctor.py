@@ -27,6 +27,8 @@ from quorate.doctor.survey import Foreign, Report, Survey, read_report
 
 USAGE_S: Final = 30.0  # the limit of /v1/usage
 OPENSSL_PLACE: Final = re.compile(r" ?\(_ssl\.c:\d+\)|_ssl\.c:\d+: ")
+CLOSED: Final = re.compile("closed connection without response|Connection reset|Broken pipe|EOF occurred")
+GRPC_ONLY: Final = "; if this URL serves only gRPC, give one of --listen-client-http-urls"
 
 
 @command("")
@@ -67,7 +69,9 @@ def _survey(settings: Settings) -> Survey:
             for endpoint, answer in zip(endpoints, threads.map(partial(_report, settings), endpoints), strict=True):
                 if isinstance(answer, Failure):
                     failures[endpoint] = OPENSSL_PLACE.sub("", answer.text.removeprefix("no endpoint answers: "))
-                    if answer.status != BAD_CONNECTION:
+                    is_closed = CLOSED.search(answer.text) is not None
+                    failures[endpoint] += GRPC_ONLY * is_closed
+                    if is_closed or answer.status != BAD_CONNECTION:
                         refusing.add(endpoint)
                 else:
                     reports.setdefault(answer.server, answer)
@@ -80,7 +84,27 @@ def _survey(settings: Settings) -> Survey:
     others = (member for report in reports.values() for member in report.members if member["id"] not in answered)
     query(sorted({url for member in others for url in member["client_urls"]} - failures.keys()))
     survey = Survey(list(reports.values()), failures, _shell(settings, user), refusing)
+    survey = replace(survey, reports=[*survey.reports, *_relayed(settings, survey)])
     return replace(survey, usage=_usage(settings, survey.best)) if space.needs_usage(survey.reports) else survey
+
+
+def _relayed(settings: Settings, survey: Survey) -> list[Report]:
+    """The reports of members that refuse the doctor, as another member gets them over its streams.
+
+    A learner accepts no login, and a client URL may serve only gRPC.
+    """
+    refused = (each for each in survey.best.members if not survey.refusing.isdisjoint(each["client_urls"]))
+    wanted = {each["id"] for each in refused if each.get("connected") and survey.report_of(each) is None}
+    if wanted:
+        with suppress(Failure):
+            answer = Rest(_only(settings, survey.best.endpoint), USAGE_S).get("/doctor", reports=True)
+            reports = (Report(each["endpoint"], each["status"], each["members"]) for each in answer.get("reports", ()))
+            return [report for report in reports if report.id in wanted]
+    return []
+
+
+def _only(settings: Settings, endpoint: str) -> Settings:
+    return replace(settings, endpoints=(endpoint,), discovery_srv="")
 
 
 def _shell(settings: Settings, user: str | None) -> Shell:
@@ -97,13 +121,13 @@ def _shell(settings: Settings, user: str | None) -> Shell:
 
 def _usage(settings: Settings, report: Report) -> Answer | None:
     with suppress(Failure):
-        return Rest(replace(settings, endpoints=(report.endpoint,), discovery_srv=""), USAGE_S).get("/usage")
+        return Rest(_only(settings, report.endpoint), USAGE_S).get("/usage")
     return None
 
 
 def _report(settings: Settings, endpoint: str) -> Report | Failure:
     """A login needs a leader. A member without a leader therefore reports to callers without a login too."""
-    settings = replace(settings, endpoints=(endpoint,), discovery_srv="")
+    settings = _only(settings, endpoint)
     try:
         return _read(Rest(settings), endpoint)
     except Failure as failure:

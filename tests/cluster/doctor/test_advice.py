@@ -190,3 +190,27 @@ def test_two_servers_with_one_id_are_told_from_one_server_with_two_addresses() -
             )
             other.cluster.start()
             assert ["same-id"] == [each["type"] for each in ask_command(f"{plain.url()},{other.url()}")]
+
+
+def test_a_learner_that_accepts_no_login_is_examined_through_another_member() -> None:
+    with site(1) as plain:
+        node = servers.newcomer(plain.cluster, "new")
+        plain.nodes.append(node)
+        plain.paste(
+            *(f"quoratectl {words}" for words in (f"member add new --learner --peer-urls {node.peer_url}", *USERS))
+        )
+        node.flags += (f"--initial-cluster={plain.nodes[0].name}={plain.nodes[0].peer_url},new={node.peer_url}",)
+        node.start()
+        plain.exported["ETCDCTL_USER"] = "root:secret"
+        wait_until(lambda: not faults(plain.command()), "there is no fault", WITHIN_S)
+        assert "promote" in plain.named("learner", by=("command",))["commands"][0]
+
+
+def test_members_whose_client_urls_serve_only_grpc_are_examined_through_one_http_url() -> None:
+    with site(2, start=False) as plain:
+        urls = [f"http://127.0.0.1:{port}" for port in free_ports(2)]
+        for node, url in zip(plain.nodes, urls, strict=True):
+            node.flags += (f"--listen-client-http-urls={url}",)
+            node.start()
+        wait_until(lambda: (found := ask_command(urls[0])) and not faults(found), "there is no fault", WITHIN_S)
+        assert "give one of --listen-client-http-urls" in plain.run("quoratectl doctor").stderr

@@ -8,9 +8,9 @@ port, with the caller's token and without a certificate. A caller without a logi
 import asyncio
 from contextlib import suppress
 from dataclasses import asdict
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-from fastapi import Request
+from fastapi import Query, Request
 from pydantic import Field
 
 from quorate.api.checkup import Viewer, if_available
@@ -40,14 +40,27 @@ class Advice(Finding):
     commands: list[str] = Field(description="Shell commands in their order. A remark follows a `#`.")
 
 
+class MemberReport(Model):
+    """The answers of one member."""
+
+    endpoint: str = Field(description="Its client URL.")
+    status: dict[str, Any] = Field(description="As its /v1/status.")
+    members: list[dict[str, Any]] = Field(description="As in its /v1/members.")
+
+
 class Diagnosis(Model):
     """The state of all members."""
 
     findings: list[Advice] = Field(description="The worst first.")
+    reports: list[MemberReport] | None = Field(default=None, description="Only with the parameter `reports`.")
 
 
-@router.get("/doctor", summary="Examine all members, and name the next commands")
-async def examine_members(request: Request, store: Reader) -> Diagnosis:
+@router.get("/doctor", summary="Examine all members, and name the next commands", response_model_exclude_none=True)
+async def examine_members(
+    request: Request,
+    store: Reader,
+    with_reports: Annotated[bool, Query(alias="reports", description="Add the report of each member.")] = False,
+) -> Diagnosis:
     """Needs no majority and changes nothing."""
     status, members, viewer = await cluster.examine(store)
     async with store.alone(store.services.examining):
@@ -66,7 +79,9 @@ async def examine_members(request: Request, store: Reader) -> Diagnosis:
         {url for url, failure in failed.items() if failure.has_answered},
         await _usage(store) if viewer.is_known and space.needs_usage(reports) else None,
     )
-    return Diagnosis(findings=[Advice(**asdict(each)) for each in diagnose(survey)])
+    sent = [MemberReport(endpoint=each.endpoint, status=each.status, members=each.members) for each in reports]
+    findings = [Advice(**asdict(each)) for each in diagnose(survey)]
+    return Diagnosis(findings=findings, reports=sent if with_reports else None)
 
 
 async def _ask(store: Store, request: Request, member: Member, viewer: Viewer) -> Report | dict[str, peers.Failure]:
