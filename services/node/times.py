@@ -15,6 +15,7 @@ from zoneinfo import TZPATH, ZoneInfo
 
 TEXT_CHARACTERS_MAX: Final = 100  # the longest form, with nanoseconds and a zone's name, has about 80
 YEARLESS_DAYS_MAX: Final = 183  # a day without a year is last year's only if it is nearer than this year's
+NIGHT_MINUTES_MAX: Final = 12 * 60  # of a range across midnight; a longer one is read as a time with an offset
 EXAMPLES: Final = "10m, 14:05, yesterday 14:05 or 2026-03-01T14:05:00+01:00"
 UNIT_S: Final = {
     name: seconds
@@ -57,6 +58,7 @@ _REWRITES: Final = (  # pasted text -> a form of `_CLOCK`
     (r"""^[\["'\u201c](.+)[\]"'\u201d]$""", r"\1"),
     (r" m=[+-][\d.]+$", ""),  # Go's reading of the monotonic clock
     (r"^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)", r"\1-\2-\3T\4:\5:\6"),  # the basic format of ISO 8601
+    (r"^([IWEF]\d{4} [\d:]{8}\.\d+) \d+(?: \S+:\d+\])?$", r"\1"),  # klog's thread id and source line
     (r"^[IWEF](0[1-9]|1[0-2])(\d\d) ", lambda found: f"{_MONTHS[int(found[1]) - 1][:3]} {found[2]} "),  # Kubernetes
 )
 _POSIX_ZONE: Final = re.compile(r"(?:[a-z]{3,}|<[\w+-]{3,}>)[+-]?\d.*|utc|gmt|", _FLAGS)
@@ -173,6 +175,8 @@ def _length(amounts: str) -> timedelta:
 
 
 def _on_the_clock(clock: re.Match[str], now: datetime, zone: tzinfo | None) -> datetime:
+    if _may_be_range(clock):
+        raise BadTime("could be a range: give one time, and put a space before an offset")
     name = clock["offset"] or clock["zone"] or ""
     named = _zone(name) if name else None
     if named and (echo := _zone(clock["echo"] or "")) and echo.utcoffset(None) != named.utcoffset(None):
@@ -195,6 +199,17 @@ def _on_the_clock(clock: re.Match[str], now: datetime, zone: tzinfo | None) -> d
         first, second = (each.isoformat() for each in readings)
         raise BadTime(f"occurs twice, because the clocks are put back: write {first} or {second}")
     return readings[0]
+
+
+def _may_be_range(clock: re.Match[str]) -> bool:
+    """Whether a negative offset also reads as the end of a range, as in `9:00-10:00`. Programs print no ranges."""
+    end = re.fullmatch(r"-(\d\d?)(?::(\d\d))?", clock["offset"] or "")
+    start_text = clock.string[: clock.start("offset")]
+    if not end or start_text.endswith(" ") or re.match(r"\d{4}-\d\d-\d\d(t|.\d\d:\d\d:\d\d)", start_text, _FLAGS):
+        return False
+    start = _time_of_day(clock)
+    minutes = 60 * (int(end[1]) - start.hour) + int(end[2] or 0) - start.minute
+    return len(end[1]) == 1 or minutes > 0 or minutes + 24 * 60 <= NIGHT_MINUTES_MAX
 
 
 def _check_machine_zone() -> None:
