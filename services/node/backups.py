@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from importlib.util import find_spec
 from pathlib import Path
@@ -18,10 +19,10 @@ _REMOTE: Final = re.compile(
     | .*://                             # a URL behind a directory
     | \w{2,6}\W?//                      # s3//bucket
     | \d+(\.\d+){3}(/|$)                # an IP address
-    | [\w.-]+\.(com|net|org|io|cloud)/  # a host name
     """,
     re.VERBOSE | re.IGNORECASE,
 )
+_HOST: Final = re.compile(r"[^/]*[a-z\d]\.[a-z][^/]*", re.IGNORECASE)  # the first part of a relative path
 _BUCKET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{1,254}")
 _FORMS: Final = "write a directory or s3://BUCKET/PREFIX"
 _NEW_KEY: Final = "make a key file with `age-keygen -o FILE`"
@@ -51,9 +52,10 @@ def address_of(text: str) -> Path | Bucket:
         raise ValueError(f"this is no target: {_FORMS}")
     if text != text.strip():
         raise ValueError("the place begins or ends with a space: remove it")
-    if text.startswith("~"):
-        raise ValueError("only a shell replaces ~: write the whole path")
-    if _REMOTE.match(text):
+    if text.startswith(("~", "$", "%")):
+        raise ValueError(f"only a shell replaces {text[0]}: write the whole path")
+    host = _HOST.match(text)
+    if _REMOTE.match(text) or (host and not os.path.exists(host[0])):  # noqa: PTH110 - raises no OSError
         raise ValueError(
             "this looks like a place on another machine: write s3://BUCKET/PREFIX, or mount it and write the whole path"
         )

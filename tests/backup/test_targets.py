@@ -212,6 +212,7 @@ HOSTS = ["nas", "nas.example.com", "127.0.0.1", "[::1]", "me@nas", "me:hidden@na
 REMOTE = [host + rest for host, rest in itertools.product(HOSTS, [":", ":/export", ":backups/q", ":9000/bucket"])]
 REMOTE += ["s3//b/q", "S3;//b", "https//host/b", "//nas/share", r"\\nas\share", r"C:\backups", "me@nas/q", " s3://b/q"]
 REMOTE += ["10.0.0.7/export", "b.s3.amazonaws.com/q", "/srv/s3://b/q", "arn:aws:s3:::b", "file://nas/q", "~", "~me/q"]
+REMOTE += ["nas.local/backup", "nas1.example.de/q", "bucket.s3.amazonaws.com", "$HOME/q", "${HOME}/q", "%APPDATA%/q"]
 
 
 @pytest.mark.parametrize("text", REMOTE)
@@ -221,7 +222,15 @@ def test_a_place_that_looks_remote_is_no_directory(text):
     assert "hidden" not in f"{raised.value} {flags.shown('backup-to', text)}"
 
 
-@pytest.mark.parametrize("text", ["/mnt/14:05", "/mnt/me@nas", "/mnt//q", "./nas:q", "backups/a:b", "backup.d/q"])
+def test_a_directory_that_exists_may_be_named_like_a_host(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("backup.d").mkdir()
+    assert Path("backup.d/q").absolute() == address_of("backup.d/q")
+
+
+@pytest.mark.parametrize(
+    "text", ["/mnt/14:05", "/mnt/me@nas", "/mnt//q", "./nas:q", "backups/a:b", "./nas.local", "../q/a.b", ".q", "v1.2"]
+)
 def test_a_directory_may_have_any_name_and_a_relative_one_is_warned_of(text):
     assert Path(text).absolute() == address_of(text)
     warned = [each for each in validation.warnings(Config(backup_to=text)) if "--backup-to is relative" in each]
