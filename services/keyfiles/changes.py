@@ -4,7 +4,8 @@ Each transaction requires its keys to be as they were at the comparison. So an i
 unseen, and an interrupted one is completed by running it again. Deletions come last.
 
 A file that names its revision is also compared with the time since then. A *newer* key was written or deleted after
-the file was made, so the file would revert somebody's change.
+the file was made, so the file would revert somebody's change. A revision above the store's is of another history, and
+shows no key to be older than the file.
 """
 
 from __future__ import annotations
@@ -99,6 +100,7 @@ class Plan:
     replaced_bytes: int = 0  # of the stored values that are overwritten or deleted
     replaces_leased: bool = False
     newer: set[bytes] = field(default_factory=set)  # keys that differ and were written or deleted after the file
+    is_age_estimated: bool = False  # `newer` is relative to the newest key of the file
     warnings: list[str] = field(default_factory=list)
     written: list[int] = field(default_factory=list)  # the revision of each transaction so far
     done: int = 0  # changes in them
@@ -169,9 +171,14 @@ async def review(keys: Keys, file: KeyFile, plan: Plan, newer: Newer | None) -> 
     plan.warnings += file.warnings
     found, hidden = await changed_since(keys, plan, file.revision) if file.revision else ([], [])
     plan.newer = {change.key for change in found}
+    plan.is_age_estimated = file.revision != file.stated_revision
     if newer == "keep":
         plan.changes = [change for change in plan.changes if change.key not in plan.newer]
+    foreign = f"the file has revision {file.revision} and the store only {plan.revision}, as after a restore"
     sentences = {
+        f"Keys that are changed or deleted, and may be newer than the file ({foreign})": [
+            change for change in plan.changes if change.mod_revision and file.revision > plan.revision
+        ],
         "Keys that were changed after the file was made, and are kept": found * (newer == "keep"),
         "Keys that were written after the file was made, and are reverted": _lost(plan) * (newer == "overwrite"),
         "Keys that were deleted after the file was made, and come back": [
@@ -189,6 +196,10 @@ def check_newer(plan: Plan, flag: str) -> None:
     """Outdated if the plan loses a value that is newer than the file. `flag` is the caller's spelling of an option."""
     if lost := _lost(plan):
         cure = f"add `{flag % 'newer'}=keep` to import only the other keys, or `{flag % 'newer'}=overwrite`"
+        if plan.is_age_estimated:
+            cure += (
+                "; the file's age is estimated from its highest mod_revision, so a key removed from it may count too"
+            )
         raise Outdated(f"these keys were written after the file was made: {_listed(lost)}; {cure}")
 
 

@@ -51,6 +51,7 @@ class KeyFile:
     entries: dict[bytes, Entry] = field(default_factory=dict)
     prefix: bytes | None = None  # the file claims to have all keys below it
     revision: int = 0  # of the store when the file was made; 0 if it is unknown
+    stated_revision: int = 0  # in its head; a different `revision` is an estimate from its keys
     is_partial: bool = False  # the file says that it lacks keys of its range
     warnings: list[str] = field(default_factory=list)  # sentences about readings that may be unintended
     flagged: int = 0  # number of keys with flags of Consul, for which there is no place
@@ -132,6 +133,9 @@ def steps(file: KeyFile, text: str, suffix: str = "") -> Iterator[int]:
     elif _is_one_entry(names):
         fields = {name: part.value for name, part in _named(head, V1_FIELDS).items()}
         _add_any(file, Part(head[0].line, None, fields))
+        if "mod_revision" not in names:
+            cure = "To import keys that are named like its fields, list them below `keys`"
+            file.warnings.append(f"The file is read as one entry, whose field `key` names the key. {cure}.")
     elif kinds != [(None, list)]:
         for part in head:
             key = _joined(part)
@@ -269,7 +273,7 @@ def _read_own_head(file: KeyFile, head: dict[str, Part], text: str) -> None:
     if "keys" not in head or head["keys"].value != []:
         raise BadFile((head.get("keys") or head["format"]).line, "`keys` has to be a list; write [] for none")
     if "revision" in head:
-        file.revision = _number(head["revision"].line, "revision", head["revision"].value)
+        file.revision = file.stated_revision = _number(head["revision"].line, "revision", head["revision"].value)
     if "format" in head and not file.revision:
         file.warnings.append("The export has lost its `revision`, so later changes of its keys are not noticed.")
     file.is_partial = _lacks_keys(file, head) or ("next" in head and head["next"].value is not None)
@@ -280,7 +284,8 @@ def _read_etcd_head(file: KeyFile, parts: list[Part]) -> None:
     for part in parts:
         if (part.name, *part.inner) == ("header", "revision"):
             # The header of `get --rev` has the revision of the store, and only the keys show their age.
-            file.revision = file.revision or _number(part.line, "revision", part.value)
+            file.stated_revision = _number(part.line, "revision", part.value)
+            file.revision = file.revision or file.stated_revision
     values = {name: part.value for name, part in head.items()}
     if _is_set(values, "count") and "kvs" not in head:
         raise BadFile(head["count"].line, "there is a count but no keys; was it made with --count-only?")

@@ -156,6 +156,26 @@ def test_the_export_of_a_cluster_with_higher_revisions_is_imported(ctl, client):
     assert {b"a": b"1", b"b": b"2"} == stored(client)
 
 
+def test_a_file_from_beyond_the_store_names_the_keys_that_it_changes_or_deletes(ctl, client):
+    text = "keys: [{key: a, value: 1}, {key: b, value: 2}]\nprefix: ''\nrevision: 99999999\n"
+    words = "import", "-", "--prune", "-w", "json"
+    assert "warnings" not in json.loads(ctl(*words, stdin=text))
+    client.delete("b")
+    for key in "ac":
+        client.put(key, "newer")
+    (warning,) = json.loads(ctl(*words, stdin=text))["warnings"]
+    assert warning.endswith("as after a restore): a, c.")
+
+
+@pytest.mark.parametrize("source", ["get", "export as JSON"])
+def test_a_refusal_says_whether_the_age_of_the_file_is_estimated(ctl, client, source):
+    for key in ("app/a", "other"):
+        client.put(key, "1")
+    text = ctl(*SOURCES[source])
+    client.put("app/a", "2")
+    assert (source == "get") == ("is estimated" in ctl("import", "-", stdin=text, status=1))
+
+
 def test_a_map_that_is_cut_off_names_the_keys_that_it_prunes(ctl, client):
     ctl("import", "-", stdin="app/a: 1\napp/b: 2\n")
     printed = ctl("import", "-", "--prune", "--prefix", "app/", "-w", "json", stdin="app/a: 1\n")

@@ -255,3 +255,8 @@ def test_each_text_in_a_file_of_consul_is_decoded():
 def test_a_partial_file_prunes_nothing(text, reason):
     with pytest.raises(reading.CannotPrune, match=reason):
         reading.read(text).scope(b"", True, "%s")
+
+
+def test_a_map_that_is_read_as_one_entry_has_a_warning():
+    assert "read as one entry" in reading.read('{"key": "s3cret", "value": "42"}').warnings[0]
+    assert [] == reading.read('{"key": "a", "value": "1", "encoding": "text", "mod_revision": 2}').warnings
