@@ -25,7 +25,7 @@ GIVE_ALL: Final = "give all members to `quoratectl doctor --endpoints`"
 
 
 def diagnose(survey: Survey) -> list[Finding]:
-    """All findings, the worst first. Servers of different clusters get no other advice, because it would choose a side."""
+    """All findings, the worst first. Two histories get no other advice, because it would choose a side."""
     if apart := list(histories.compare(survey)):
         return apart
     found = [*_quorum(survey), *_members(survey), *_endpoints(survey), *space.advise(survey), *_reported(survey)]

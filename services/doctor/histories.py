@@ -1,4 +1,4 @@
-"""Finds servers that do not form one cluster. No rule chooses a side: an emptied member can lead and have the higher term."""
+"""Finds servers that do not form one cluster. No rule chooses a side: an emptied member can lead too."""
 
 from __future__ import annotations
 

@@ -93,7 +93,10 @@ CASES = [
     ([report(n, DOWN, leader=None) for n in (1, 2)], ["bad no-leader", "warning silent"]),
     ([alone()], ["bad no-majority", "warning silent", "warning silent"]),
     ([without_login(alone())], ["bad no-majority", "warning unasked", "warning unasked"]),
-    ([listing(report(3, leader=None, findings=[own("bad", "down")]))], ["bad down", "warning unasked"]),
+    (
+        [listing(report(3, leader=None, findings=[own("bad", "down", process="consensus")]))],
+        ["bad down", "warning unasked"],
+    ),
     ([*TWO, report(3), report(4)], ["bad stranger"]),
     ([listing(report(1), 1), report(2, leader=None)], ["bad stranger"]),
     ([*TWO, report(3), report(1)], ["bad same-id"]),

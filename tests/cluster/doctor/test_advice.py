@@ -158,9 +158,10 @@ def test_only_root_sees_the_errors_of_the_backup(tmp_path) -> None:
     with site(2, f"--backup-to={tmp_path / 'customer' / 'backup'}") as plain:
         first, second = plain.nodes
 
-        def shown(*login: str) -> str:
+        def shown(**login: str) -> str:
             """The findings about the backup."""
-            findings = plain.http("GET", "/v1/status", auth=login or None).json().get("findings", [])
+            headers = {"authorization": plain.http("POST", "/v1/session", json=login).json()["token"]} if login else {}
+            findings = plain.http("GET", "/v1/status", headers=headers).json().get("findings", [])
             return "".join(str(each) for each in findings if each["type"].startswith("backup-"))
 
         second.kill()
@@ -169,10 +170,11 @@ def test_only_root_sees_the_errors_of_the_backup(tmp_path) -> None:
         second.start()
         first.wait_ready()
         plain.paste(*(f"quoratectl {words}" for words in ("user add ann:other", *USERS)))
-        wait_until(lambda: "customer" in shown("root", "secret"), "root sees the reason")
-        for_ann = shown("ann", "other")
+        wait_until(lambda: "customer" in shown(name="root", password="secret"), "root sees the reason")
+        for_ann = shown(name="ann", password="other")
         second.kill()
-        for_anybody = wait_until(shown, "a member without a leader needs no login")
+        wait_until(shown, "a member without a leader needs no login")
+        for_anybody = shown()
         assert [(True, False)] * 2 == [("only root" in text, "customer" in text) for text in (for_ann, for_anybody)]
 
 
