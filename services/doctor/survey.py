@@ -30,6 +30,16 @@ class Report:
     def leads(self) -> bool:
         return bool(self.status.get("leader") == self.id)
 
+    @property
+    def server(self) -> tuple[str, ...]:
+        """Equal for the reports of one server at several addresses. Older releases differ only in name and URLs."""
+        if not self.id:
+            return (address(self.endpoint),)
+        if "instance" in self.status:
+            return self.id, self.status["instance"]
+        urls = (url for member in self.members if member["id"] == self.id for url in member["client_urls"])
+        return self.id, self.status["name"], *urls
+
     def has(self, *types: str) -> bool:
         """Whether the member has a finding of one of these types."""
         return any(finding["type"] in types for finding in self.status["findings"])
@@ -69,6 +79,23 @@ class Survey:
             )
 
         return max(self.reports, key=rank)
+
+    @property
+    def unasked(self) -> list[Answer]:
+        """The members without a report for which no address was tried. Members that never started have none.
+
+        A caller without a login sees no addresses, so as many dead endpoints as there are such members count for them.
+        """
+        members, failed = self.best.members, set(map(address, self.failures))
+        started = (each for each in members if each["client_urls"] or not each["peer_urls"])
+        missing = [
+            each
+            for each in started
+            if not self.report_of(each) and failed.isdisjoint(map(address, each["client_urls"]))
+        ]
+        listed = (url for each in members for url in each["client_urls"])
+        dead = failed - {address(url) for url in (*listed, *self.refusing)}
+        return missing if len(dead) < len(missing) else []
 
     def report_of(self, member: Answer) -> Report | None:
         return next((report for report in self.reports if _describes(report, member)), None)

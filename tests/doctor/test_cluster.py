@@ -12,7 +12,7 @@ import pytest
 
 from quorate.ctl import quoratectl
 from quorate.doctor import cluster, cures
-from quorate.doctor.backup import of_backup
+from quorate.doctor.backup import of_backup, without_names
 from quorate.doctor.findings import FAULTS, Finding
 from quorate.doctor.shell import REMARK, Shell
 from quorate.doctor.survey import Report, Survey
@@ -41,13 +41,25 @@ def own(level: str, kind: str, **facts: Any) -> dict[str, Any]:
 
 
 def found(*reports: Report, **more: Any) -> list[Finding]:
-    return [each for each in cluster.diagnose(Survey(reports, {}, **more)) if each.type != "open"]
+    """By default, each client URL without a report has failed."""
+    silent = (member for member in reports[0].members if member["id"] not in [each.id for each in reports])
+    more.setdefault("failures", {url: "refused" for member in silent for url in member["client_urls"]})
+    return [each for each in cluster.diagnose(Survey(reports, **more)) if each.type != "open"]
 
 
 def alone(**facts: Any) -> Report:
     survivor = report(2, DOWN, leader=None, **facts)
     survivor.members[0] |= DOWN
     return survivor
+
+
+def listing(one: Report, *numbers: int) -> Report:
+    """The same with only these members."""
+    return replace(one, members=[each for each in one.members if int(each["id"][1:]) in numbers])
+
+
+def without_login(one: Report) -> Report:
+    return replace(one, members=[each | {"name": "", "peer_urls": [], "client_urls": []} for each in one.members])
 
 
 DOWN = {"connected": False}
@@ -61,7 +73,11 @@ CASES = [
     ([report(1, DOWN), report(2, DOWN)], ["warning silent"]),
     (
         [
-            report(n, DOWN | {"name": "", "learner": True}, findings=[own("note", "learner", member="a3")])
+            report(
+                n,
+                DOWN | {"name": "", "client_urls": [], "learner": True},
+                findings=[own("note", "learner", member="a3")],
+            )
             for n in (1, 2)
         ],
         ["warning unstarted"],
@@ -76,7 +92,20 @@ CASES = [
     ),
     ([report(n, DOWN, leader=None) for n in (1, 2)], ["bad no-leader", "warning silent"]),
     ([alone()], ["bad no-majority", "warning silent", "warning silent"]),
+    ([without_login(alone())], ["bad no-majority", "warning unasked", "warning unasked"]),
+    (
+        [listing(report(3, leader=None, findings=[own("bad", "down", process="consensus")]))],
+        ["bad down", "warning unasked"],
+    ),
     ([*TWO, report(3), report(4)], ["bad stranger"]),
+    ([listing(report(1), 1), report(2, leader=None)], ["bad stranger"]),
+    ([*TWO, report(3), report(1)], ["bad same-id"]),
+    ([listing(report(1), 1), report(2, leader="a2", term=3), report(3, leader="a2", term=3)], ["bad two-clusters"]),
+    ([listing(report(1), 1), report(2)], ["bad two-clusters"]),
+    ([report(1), report(2, leader="a2"), report(3)], ["bad two-clusters"]),
+    ([report(1), report(2, leader="a2", term=3), report(3)], ["good well"]),  # an election
+    ([report(1, leader="a3"), listing(report(2, leader="a3"), 1, 2)], ["warning unexamined"]),  # a change in flight
+    ([*TWO, listing(report(3), 1)], ["good well"]),  # it replays the log
     ([*TWO, report(3, findings=[own("note", "unchecked")])], ["note unchecked"]),
     (
         [report(n, settings={"backup_to": "/b", "backup_key_file": "key" * (n > 1)}) for n in (1, 2, 3)],
@@ -104,16 +133,37 @@ def test_a_slow_answer_is_no_wrong_clock(bounds: tuple[float, float], kind: str)
     assert kind == found(replace(report(1), clock_s=(-0.5, 0.5)), report(2), replace(report(3), clock_s=bounds))[0].type
 
 
+@pytest.mark.parametrize("other", [{"leader": None}, {"leader": "a2"}, {"member": "a1"}])
+@pytest.mark.parametrize("term", [1, 3])
+def test_two_histories_get_both_revisions_and_no_command(other: dict[str, Any], term: int) -> None:
+    (finding,) = found(listing(report(1, revision=2, term=term), 1), report(2, revision=700, **other))
+    assert ([], {"2", "700"}) == (finding.commands, set(re.findall(r"\(revision (\d+)\)", finding.text)))
+
+
 def test_a_member_that_is_connected_or_refuses_the_caller_is_not_lost() -> None:
     assert "no-leader" == found(report(2, DOWN, leader=None))[0].type
     assert "no-leader" == found(alone(), refusing={"http://m1:1"})[0].type
 
 
 def test_a_member_without_a_shown_name_is_not_removed() -> None:
-    anonymous = report(1, DOWN)
-    for member in anonymous.members:
-        member |= {"name": "", "peer_urls": [], "client_urls": []}
-    assert [] == [command for each in found(anonymous) for command in each.commands]
+    assert [] == [command for each in found(without_login(report(1, DOWN))) for command in each.commands]
+
+
+@pytest.mark.parametrize(
+    ("tried", "refusing", "is_lost"),
+    [([], [], False), (["x:1"], [], False), (["x:1", "y:1"], ["y:1"], False), (["x:1", "y:1"], [], True)],
+)
+@pytest.mark.parametrize("survivor", [alone(), without_login(alone())])
+def test_a_loss_is_advised_only_about_members_that_were_asked(
+    survivor: Report, tried: list[str], refusing: list[str], is_lost: bool
+) -> None:
+    advice = str(found(survivor, failures=dict.fromkeys(tried, "refused"), refusing=set(refusing)))
+    assert [is_lost] * 2 == ["recover" in advice, "does not answer" in advice]
+
+
+def test_a_member_that_was_not_asked_is_not_replaced() -> None:
+    (finding,) = found(report(1, DOWN), report(2, DOWN), failures={})
+    assert ("unasked", []) == (finding.type, finding.commands)
 
 
 LOSSES = [
@@ -168,6 +218,14 @@ def test_history_is_dropped_only_if_it_holds_the_space(kind: str, in_use: int, s
     )
 
 
+@pytest.mark.parametrize("in_use", [50, 95])
+@pytest.mark.parametrize("other", ["quota", "corrupt"])
+def test_the_alarms_are_not_ended_while_a_member_is_corrupt(in_use: int, other: str) -> None:
+    findings = [own("bad", "no-space"), own("bad", other)]
+    advice = found(*(report(n, db_bytes_in_use=in_use, findings=findings) for n in (1, 2, 3)), usage=usage(10, 70))
+    assert (other != "corrupt") == any("disarm" in command for each in advice for command in each.commands)
+
+
 OWN = {each.type: each for facts, _ in test_member.CASES for each in test_member.found(**facts)}
 OWN |= {each.type: each for each in of_backup(State(abandoned_history="h", abandoned_revision=9), 0)}
 OWN |= {kind: Finding("bad", kind, "text") for kind in (*cures.CURES.keys() - OWN.keys(), "of-a-later-release")}
@@ -194,6 +252,17 @@ def test_a_finding_of_a_member_appears_with_commands_that_exist(kind: str) -> No
         if program == "quoratectl":
             command = quoratectl.cli.get_command(click.Context(quoratectl.cli), words[2])
             assert words[3] in command.commands if isinstance(command, click.Group) else command
+
+
+@pytest.mark.parametrize(("is_locked", "age_s"), [(True, 0), (False, 0), (False, 99)])
+def test_the_findings_of_the_backup_need_none_of_its_names(is_locked: bool, age_s: int) -> None:
+    texts: dict[str, Any] = {name: "secret" for name, value in asdict(State()).items() if isinstance(value, str)}
+    state = State(is_locked=is_locked, **texts)
+    hidden = [asdict(each) for each in of_backup(without_names(state), age_s)]
+    assert [each.type for each in of_backup(state, age_s)] == [each["type"] for each in hidden]
+    advice = found(*TWO, report(3, findings=hidden))
+    assert "secret" not in str(advice)
+    assert 'restore "${BACKUP_TO:?}" --history="${BACKUP_HISTORY:?}" ' in advice[0].commands[0]
 
 
 @pytest.mark.parametrize("name", ["a b;c", "a'$(b)`c`", "a  # b", "a\nb", "-a"])

@@ -149,4 +149,70 @@ def test_the_route_asks_all_members_for_a_caller_with_a_token() -> None:
         third.kill()
         wait_until(lambda: "ETCD_DISCOVERY_USER" in str(route()), "the member is missed")
         second.kill()
-        plain.named("no-majority")  # without a login
+        assert [] == plain.named("no-majority")["commands"]  # without a login, and so without the others' addresses
+        assert "recover" in ask_command(",".join(map(plain.url, plain.nodes)))[0]["text"]
+
+
+def test_only_root_sees_the_errors_of_the_backup(tmp_path) -> None:
+    (tmp_path / "customer").touch()
+    with site(2, f"--backup-to={tmp_path / 'customer' / 'backup'}") as plain:
+        first, second = plain.nodes
+
+        def shown(**login: str) -> str:
+            """The findings about the backup."""
+            headers = {"authorization": plain.http("POST", "/v1/session", json=login).json()["token"]} if login else {}
+            findings = plain.http("GET", "/v1/status", headers=headers).json().get("findings", [])
+            return "".join(str(each) for each in findings if each["type"].startswith("backup-"))
+
+        second.kill()
+        wait_until(lambda: not first.metric("etcd_server_has_leader"), "there is no leader")
+        wait_until(lambda: "customer" in shown(), "all see the reason while users are not checked")
+        second.start()
+        first.wait_ready()
+        plain.paste(*(f"quoratectl {words}" for words in ("user add ann:other", *USERS)))
+        wait_until(lambda: "customer" in shown(name="root", password="secret"), "root sees the reason")
+        for_ann = shown(name="ann", password="other")
+        second.kill()
+        wait_until(shown, "a member without a leader needs no login")
+        for_anybody = shown()
+        assert [(True, False)] * 2 == [("only root" in text, "customer" in text) for text in (for_ann, for_anybody)]
+
+
+def test_two_servers_with_one_id_are_told_from_one_server_with_two_addresses() -> None:
+    with site(1) as plain:
+        node = plain.nodes[0]
+        assert [] == faults(ask_command(f"{node.endpoint},{plain.url()}"))
+        with site(1, start=False) as other:
+            twin = other.nodes[0]
+            twin.flags += (
+                f"--name={node.name}",
+                f"--initial-advertise-peer-urls={node.peer_url}",
+                f"--initial-cluster={node.name}={node.peer_url}",
+                f"--advertise-client-urls={plain.url()}",
+            )
+            other.cluster.start()
+            assert ["same-id"] == [each["type"] for each in ask_command(f"{plain.url()},{other.url()}")]
+
+
+def test_a_learner_that_accepts_no_login_is_examined_through_another_member() -> None:
+    with site(1) as plain:
+        node = servers.newcomer(plain.cluster, "new")
+        plain.nodes.append(node)
+        plain.paste(
+            *(f"quoratectl {words}" for words in (f"member add new --learner --peer-urls {node.peer_url}", *USERS))
+        )
+        node.flags += (f"--initial-cluster={plain.nodes[0].name}={plain.nodes[0].peer_url},new={node.peer_url}",)
+        node.start()
+        plain.exported["ETCDCTL_USER"] = "root:secret"
+        wait_until(lambda: not faults(plain.command()), "there is no fault", WITHIN_S)
+        assert "promote" in plain.named("learner", by=("command",))["commands"][0]
+
+
+def test_members_whose_client_urls_serve_only_grpc_are_examined_through_one_http_url() -> None:
+    with site(2, start=False) as plain:
+        urls = [f"http://127.0.0.1:{port}" for port in free_ports(2)]
+        for node, url in zip(plain.nodes, urls, strict=True):
+            node.flags += (f"--listen-client-http-urls={url}",)
+            node.start()
+        wait_until(lambda: (found := ask_command(urls[0])) and not faults(found), "there is no fault", WITHIN_S)
+        assert "give one of --listen-client-http-urls" in plain.run("quoratectl doctor").stderr
