@@ -98,7 +98,7 @@ export const zh = {
   "finding.alone": "集群只有一个成员：磁盘上丢失的数据无法找回",
   "finding.backup-key": "此成员无法解密备份，因此不传送任何内容：{error}", "finding.backup-unverified": "无法校验备份：{error}",
   "finding.backup-retention": "无法删除旧备份：{error}", "finding.backup-lost": "备份的早期文件已消失，备份已重新开始：卷是否已挂载？",
-  "finding.backup-abandoned": "此集群从空数据启动，但其备份在历史 {history} 中有修订版本 {revision}：请停止所有成员，移走其数据并恢复备份。如果有意新建集群，请移走文件夹 v1/{history}",
+  "finding.backup-abandoned": "此集群从空数据启动，但其备份在历史 {history} 中有修订版本 {revision}：请停止所有成员，移走其数据并恢复备份。如果有意新建集群，请移走 v1/ 下该历史的文件夹",
   "advice.backup-plain": "{member} 将不加密地传送备份：请在所有成员上设置 --backup-key-file",
   "advice.backup-separate": "各成员各自保留备份：若非有意，请为所有成员设置同一个共享的 --backup-to",
   "finding.backup-damaged": "备份未通过上次校验：{error}",

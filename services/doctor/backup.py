@@ -58,7 +58,7 @@ def of_backup(state: State, age_s: float) -> Iterator[Finding]:
         text = (
             f"this cluster began without data, but its backup has revision {state.abandoned_revision} in the history "
             f"{history}: stop all members, move their data away and restore it. If the new cluster is intended, move "
-            f"the folder v1/{history} away"
+            "that history's folder below v1/ away"
         )
         yield Finding("bad", "backup-abandoned", text, {"history": history, "revision": state.abandoned_revision})
 
@@ -68,8 +68,11 @@ def _now(remark: str) -> Cure:
 
 
 def _restore_abandoned(case: Case) -> list[str]:
-    command = restore(case.report, "${MEMBER_FLAGS:?}", history=str(case.facts["history"]))
-    return [remarked(command, "for each member. MEMBER_FLAGS gives --name, --data-dir and its --initial- flags")]
+    history = str(case.facts["history"])
+    has_several = " " in history
+    command = restore(case.report, "${MEMBER_FLAGS:?}", history=HIDDEN_HISTORY if has_several else history)
+    remark = "for each member. MEMBER_FLAGS gives --name, --data-dir and its --initial- flags"
+    return [*[restore(case.report, "--list")] * has_several, remarked(command, remark)]
 
 
 CURES: Final[Mapping[str, Cure]] = {
