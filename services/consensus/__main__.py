@@ -34,7 +34,7 @@ from quorate.consensus.start import bootstrap, member_list, opening
 from quorate.consensus.start.bootstrap import Start
 from quorate.consensus.start.new_cluster import TERMS_APART_MAX
 from quorate.node import logs
-from quorate.node.places import CALLS_SOCKET
+from quorate.node.places import CALLS_SOCKET, SEGMENT_VARIABLE
 from quorate.node.process import lifecycle, memory
 from quorate.node.process.late_metrics import LateMetrics
 from quorate.node.process.lifecycle import OperatorError, StartAgain
@@ -52,7 +52,6 @@ if TYPE_CHECKING:
 log = logs.named()
 
 ALPN: Final = ["http/1.1", "h2"]  # members offer no protocol, gRPC clients only h2
-SEGMENT_VARIABLE: Final = "QUORATE_WAL_SEGMENT_BYTES"  # for tests on small disks
 REMOVED_GRACE_S: Final = 1.0  # etcd stops a removed member one second later
 LISTEN_S: Final = 2 * ABSENT_RETRY_S  # before a sole voter elects itself, others may reveal another history
 BACKLOG_S: Final = 0.05  # to read the hellos that arrived while the log was opened

@@ -148,6 +148,7 @@ class LocalMember:
         """The problems of this member, for its status."""
         found = [lost_log.PROBLEM] * self.rejoining.is_recovering + [lost_database.PROBLEM] * self.rebuilding.is_waiting
         found += [self.driver.divergence.problem] * bool(self.driver.divergence.finding)
+        found += [self.driver.swap.problem] * bool(self.driver.swap.problem)
         found += self.gate.complaints()
         if (complaint := self._fitness.complaint) is not None:
             found.append(f"quorate: this member is not fit to lead: {complaint.value}")

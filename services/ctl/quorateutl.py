@@ -12,6 +12,7 @@ from quorate.ctl.files.continuous import restore_command
 from quorate.ctl.files.export import export
 from quorate.ctl.files.offline import defrag, migrate
 from quorate.ctl.files.recovery import recover
+from quorate.ctl.files.unswap import unswap
 from quorate.ctl.importer.command import import_command
 from quorate.node.settings.cobra import help_of
 
@@ -32,6 +33,7 @@ for command in (cert, offline_completion, defrag, export, hashkv, import_command
     main.add_command(command)
 main.add_command(recover)
 main.add_command(restore_command)
+main.add_command(unswap)
 
 if __name__ == "__main__":
     main()

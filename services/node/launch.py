@@ -35,6 +35,7 @@ EXIT_USAGE: Final = 2
 
 AS_FLAGS: Final = {"help": ["--help"], "version": ["--version"]}  # commands of other programs, which are flags here
 PROXIES: Final = ("gateway", "grpc-proxy")  # commands that run a proxy between clients and a cluster
+SWAP_SETTINGS: Final = ("data_dir", "wal_dir", "force_new_cluster")  # all that a conversion of etcd's files reads
 
 SUPERVISOR_FILE: Final = Path(__file__).parent / "supervisord.conf"
 
@@ -58,6 +59,9 @@ def main() -> None:
         if etcd_data.restored_cluster(config) is not None:
             adoption = succession.python("quorate.ctl.files.adoption", config.data_dir, *sys.orig_argv)
             succession.exec_python(adoption, os.environ)
+        if etcd_data.needs_conversion(config):
+            settings = json.dumps({name: getattr(config, name) for name in SWAP_SETTINGS})
+            succession.exec_python(succession.python("quorate.swap", settings, *sys.orig_argv), os.environ)
         preparation.prepare_data_directory(config)
         config, lock = preparation.prepare_run_directory(config)
         try:

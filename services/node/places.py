@@ -13,6 +13,7 @@ SUPERVISOR_PID_VARIABLE: Final = "QUORATE_SUPERVISOR_PID"  # the process after w
 BOARD_VARIABLE: Final = "QUORATE_BOARD"  # descriptor of the memory that the processes of a node share
 INIT_SOCKET_VARIABLE: Final = "QUORATE_INIT_SOCKET"  # systemd's NOTIFY_SOCKET; the services get another socket
 SUPERVISOR_FILE_VARIABLE: Final = "QUORATE_SUPERVISORD_CONF"  # another supervisord.conf, set by the operator
+SEGMENT_VARIABLE: Final = "QUORATE_WAL_SEGMENT_BYTES"  # for tests on small disks
 TITLE_VARIABLE: Final = "QUORATE_TITLE"  # JSON: the command line that the first process shows, if not its own
 
 FATAL_FILE: Final = "fatal"  # in the run directory: the reason why the node has to stop, written by a service
@@ -29,5 +30,9 @@ RENDERED_FILE: Final = "config.json"  # in the run directory
 LOCK_FILE: Final = "lock"  # in the run directory, locked while the node runs
 ADOPTION: Final = "adoption"  # in the data directory, while a directory of etcd is converted
 ETCDS_MEMBER: Final = "member.etcd"  # in the data directory: the original of a converted directory
+CONVERTING: Final = "converting"  # beside the database and beside the log, while the files of an etcd are converted
+REVERTING: Final = "reverting"  # in the same places, while they are put back
+ETCDS_FILES: Final = "etcd-original"  # in the same places: the files of etcd
+SWAPPED: Final = "swapped"  # beside the log, from the conversion until the first leader: the Raft state that etcd left
 RUN_LINK: Final = "run"  # in the data directory: link to the run directory
 RUN_NAME: Final = ".run"  # name of the run directory if it has to be inside the data directory

@@ -165,6 +165,7 @@ class Op(IntEnum):
     V2_WAIT = 54  # wire.v2.Wait; answered as V2
     V2_STATISTICS = 55  # answered with the JSON of /v2/stats/store
     STAMP = 56  # in front of the other commands of a chunk, without an answer: their time (`stamp`)
+    LEASE_INHERIT = 57  # a LEASE_GRANT from the log of etcd; only a conversion writes it (ADR 17)
     EXPLORE = 60  # explore.Question, answered with explore.Answer; accepted only from the api of the same node
 
 

@@ -5,6 +5,7 @@ Storage has its own encoder with tables for all short numbers, because it writes
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 
@@ -24,18 +25,22 @@ def varint(number: int) -> bytes:
 
 def fields(message: bytes) -> dict[int, Any]:
     """The numbers and byte strings of a message, by field number. ValueError or IndexError if it has anything else."""
-    found: dict[int, Any] = {}
+    return dict(all_fields(message))
+
+
+def all_fields(message: bytes) -> Iterator[tuple[int, Any]]:
+    """As `fields`, but in order and with each value of a repeated field."""
     at = 0
     while at < len(message):
         tag, at = _read(message, at)
         value, at = _read(message, at)
         if tag & 7 == 0:
-            found[tag >> 3] = value
+            yield tag >> 3, value
         elif tag & 7 == 2 and at + value <= len(message):
-            found[tag >> 3], at = message[at : at + value], at + value
+            yield tag >> 3, message[at : at + value]
+            at += value
         else:
             raise ValueError("neither a number nor bytes")
-    return found
 
 
 def _read(message: bytes, at: int) -> tuple[int, int]:

@@ -28,6 +28,7 @@ from quorate.consensus.loop.retention import Retention
 from quorate.consensus.loop.role_reports import RoleReports
 from quorate.consensus.loop.snapshots import SnapshotSender
 from quorate.consensus.loop.storage_stream import Disk, StorageStream
+from quorate.consensus.loop.swap_wait import SwapWait
 from quorate.consensus.members.membership import KnownMembers, Membership, known_membership
 from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage, PeerMessage
 from quorate.consensus.peers.handshake import Hello
@@ -112,6 +113,7 @@ class Driver:
         )
         self._news = CommitNews(network, loop.call_later)
         self._read_quorum = ReadQuorum(network, loop.call_later)
+        self.swap = SwapWait(replica, disk.wal.directory)
         self.intake = Intake(replica, wal, self.space, self.stream, self._news, observer.on_peer_message)
         self.divergence = self.intake.divergence
 
@@ -146,7 +148,7 @@ class Driver:
             endpoint.connect(Address(Part.API, number))
         self._check_level()
         self._connect_newcomers([entry for entry in self.wal.recovered if entry.index > self.seen_index])
-        self.core.stand_back(self.intake.is_unsure)
+        self.core.stand_back(self.swap.must_wait() or self.intake.is_unsure)
         self._loop.add_reader(endpoint.fileno(), self.turn)
         self._loop.call_at(self._next_tick, self._tick)
         if hasten:
@@ -481,7 +483,7 @@ class Driver:
         """Do not campaign before storage has confirmed the log, or without disk space for a leader's first entry."""
         if now >= self._sure_at:
             self.intake.trust_log()
-        self.core.stand_back(self.intake.is_unsure or not self.space.fits_leader_entry)
+        self.core.stand_back(self.swap.must_wait() or self.intake.is_unsure or not self.space.fits_leader_entry)
 
     def _pass_time(self, now: float) -> None:
         self._read_quorum.tick()

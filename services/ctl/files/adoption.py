@@ -6,11 +6,9 @@ Afterwards this process becomes COMMAND, which is the launcher again.
 
 from __future__ import annotations
 
-import os
 import shutil
 import sqlite3
 import sys
-from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -57,11 +55,7 @@ def main() -> None:
     except (click.ClickException, OperatorError, DamagedDatabase, BboltError, sqlite3.DatabaseError, OSError) as error:
         sys.exit(f"quorate: cannot take over {config.data_dir} (--data-dir), which etcdutl restored: {error}")
     logs.named().info("took over a directory that etcdutl restored", original=str(original))
-    for descriptor in map(int, os.listdir("/proc/self/fd")):  # noqa: PTH208 - numbers
-        with suppress(OSError):
-            if os.path.isdir(descriptor):  # noqa: PTH112 - a descriptor
-                os.close(descriptor)  # the launcher's locks, which moved with the original
-    succession.exec_python(sys.argv[2:], os.environ)
+    succession.exec_launcher(sys.argv[2:])
 
 
 if __name__ == "__main__":

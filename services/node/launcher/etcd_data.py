@@ -1,7 +1,7 @@
 """Recognizes a data directory of etcd, and one that `etcdutl snapshot restore` made and no etcd has used.
 
-Only the second kind can be taken over (`ctl/files/adoption.py`): its database is complete, and the same on all members.
-The database of a member that has run may lack writes that only its log has.
+The second kind founds a cluster from its database alone (`ctl/files/adoption.py`). A member that has run continues its
+cluster, with its log (`swap`).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from struct import error as StructError  # noqa: N812 - it is one
 from typing import Any, Final, NamedTuple
 
 from quorate.node.disk.directories import sync_directory
-from quorate.node.places import ADOPTION
+from quorate.node.places import ADOPTION, CONVERTING, REVERTING
 from quorate.node.settings.config import Config
 from quorate.wire.varints import fields
 
@@ -45,6 +45,13 @@ def is_etcds_database(path: Path) -> bool:
             return file.read(len(BBOLT_MARK) + BBOLT_MARK_AT)[BBOLT_MARK_AT:] == BBOLT_MARK
     except OSError:
         return False
+
+
+def needs_conversion(config: Config) -> bool:
+    """Whether the member has etcd's database and a log, or the remains of an interrupted conversion."""
+    if is_etcds_database(config.database_path):
+        return any(config.wal_path.glob("*.wal"))
+    return any(config.database_path.with_name(name).exists() for name in (CONVERTING, REVERTING))
 
 
 def restored_cluster(config: Config) -> RestoredCluster | None:

@@ -75,7 +75,10 @@ def prepare_data_directory(config: Config) -> None:
         raise OperatorError(f"cannot write to {error.filename} (--data-dir): {_reason(error)}") from None
     if etcd_data.is_etcds_database(snap / "db"):
         cure = advice.restore_as_configured(config, snap / "db")
-        raise OperatorError(f"{config.data_dir} (--data-dir) holds the data of an etcd; {cure}")
+        raise OperatorError(
+            f"{config.data_dir} (--data-dir) holds the data of an etcd; {cure}; to continue as the same member, "
+            f"name etcd's log with --wal-dir, because {config.wal_path} has none"
+        )
     mode = Path(config.data_dir).stat().st_mode
     if mode & 0o077:
         logs.named().warn(

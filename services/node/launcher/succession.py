@@ -31,6 +31,15 @@ def exec_python(command: Sequence[str], environment: Mapping[str, str]) -> NoRet
     os.execve(sys.executable, list(command), environment)  # noqa: S606 - no shell
 
 
+def exec_launcher(command: Sequence[str]) -> NoReturn:
+    """Become the launcher again. Its locks on directories are released first, because it takes them anew."""
+    for descriptor in map(int, os.listdir("/proc/self/fd")):  # noqa: PTH208 - numbers
+        with contextlib.suppress(OSError):
+            if os.path.isdir(descriptor):  # noqa: PTH112 - a descriptor
+                os.close(descriptor)
+    exec_python(command, os.environ)
+
+
 def set_title(words: Sequence[str]) -> None:
     """Show this command line to `ps`, `pgrep` and `pidof`, if the system allows it. It must fit into the real one."""
     with contextlib.suppress(OSError):

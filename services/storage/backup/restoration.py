@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -196,6 +196,25 @@ def is_unused(path: Path) -> bool:
     """Whether a database has applied no command since `renew`."""
     with closing(schema.open_reader(path)) as connection:
         return lineage.stored(connection).is_restored
+
+
+def place(path: Path, index: int, term: int, cluster_id: int, alarms: Iterable[tuple[int, int]]) -> None:
+    """Turn a closed database into the state of an existing cluster after a log entry. It is synced when this returns.
+
+    `alarms` has pairs of kind and member id. The lineage gets no witness: other members may still hold this entry.
+    """
+    rows = [schema.sealed((kind, member_id - (member_id >> 63 << 64))) for kind, member_id in alarms]  # as signed ids
+    with closing(schema.open_writer(path)) as connection:
+        connection.execute("PRAGMA synchronous = FULL")
+        connection.execute("BEGIN IMMEDIATE")
+        connection.executemany("INSERT INTO alarm VALUES (?, ?, ?)", rows)
+        connection.execute(lineage.WRITE, lineage.row_of(Lineage(cluster_id)))
+        connection.execute("UPDATE state SET applied_index = ?, applied_term = ?", (index, term))
+        schema.seal(connection)
+        connection.execute("COMMIT")
+        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
 
 
 def renew(path: Path, index: int, term: int, bump: int = 0, mark_compacted: bool = False, cluster_id: int = 0) -> None:

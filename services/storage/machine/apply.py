@@ -86,6 +86,7 @@ class Applier:
             Op.TXN: self.txn,
             Op.COMPACT: self.compact,
             Op.LEASE_GRANT: self.grant,
+            Op.LEASE_INHERIT: self.inherit,
             Op.LEASE_REVOKE: self.revoke,
             Op.LEASE_KEEP_ALIVE: self.keep_alive,
             Op.LEASE_RENEW: self.renew,
@@ -235,6 +236,15 @@ class Applier:
         self._check_space()
         header = self.headers.at(self.store.revision)
         return header + integer_field(LEASE_ID_TAG, lease.lease_id) + integer_field(TTL_TAG, lease.granted_ttl)
+
+    def inherit(self, body: bytes) -> bytes:
+        """A grant that etcd ordered. Another member may have this lease from etcd's database, which does not name the
+        index of the grant. So the index is 0 here too, or an expiry would act on only one of the two.
+        """
+        request = rpc_pb2.LeaseGrantRequest.FromString(body)
+        self.alarms.check_write(LEASE_COST_BYTES)
+        self.lessor.grant(request.ID, request.TTL, self._state.now, 0)
+        return b""
 
     def revoke(self, body: bytes) -> bytes:
         """LeaseRevoke. All keys of the lease are deleted in one revision."""

@@ -1,4 +1,4 @@
-"""A directory that etcdutl restored is taken over; one that etcd has used is not."""
+"""A directory that etcdutl restored is taken over."""
 
 import json
 import os
@@ -65,17 +65,16 @@ def test_an_interrupted_takeover_is_completed(backup, step) -> None:
         assert "k\nkept\n" == run("etcdctl", "--endpoints", node.endpoint, "get", "k")
 
 
-def test_a_restored_directory_that_etcd_has_used_is_refused(backup) -> None:
+def test_a_restored_directory_that_etcd_has_used_continues_its_log(backup) -> None:
     with servers.cluster(servers.etcd(reference.server()), 1) as cluster:
         (node,) = cluster.nodes
         restore(cluster, backup)
         cluster.start()
+        run("etcdctl", "--endpoints", node.endpoint, "put", "l", "new")
         node.kill()
         node.product = servers.quorate()
-        node.start()
-        wait_until(lambda: node.process.poll() is not None, "the refusal")
-        assert "holds the data of an etcd" in node.log_tail()
-        assert ["member"] == [path.name for path in node.data_dir.iterdir()]
+        cluster.start()
+        assert "k\nkept\nl\nnew\n" == run("etcdctl", "--endpoints", node.endpoint, "get", "k", "m")
 
 
 def test_a_damaged_restore_is_refused_in_one_sentence_and_stays(backup) -> None:

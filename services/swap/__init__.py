@@ -1,0 +1,1 @@
+"""Converts the files of an etcd member in place, so that it continues as the same member (ADR 17)."""

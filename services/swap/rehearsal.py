@@ -1,0 +1,57 @@
+"""Applies the translated entries on trial, to find those that etcd may have applied and Quorate would reject.
+
+Quorate checks rights as strictly as the newest etcd. Earlier patch releases check less in transactions and for leases,
+and the files do not name the patch release. etcd also lets a nested put pass the alarm NOSPACE.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+
+from quorate.consensus.raft.messages import Entry, EntryKind
+from quorate.proto import rpc_pb2
+from quorate.storage.machine.apply import Applier
+from quorate.storage.machine.state import State
+from quorate.swap.refusal import RUN_ETCD, Refused
+from quorate.wire.errors import CallFailed
+from quorate.wire.messages import Op, chunks_of, commands_of
+from quorate.wire.requests import txn_cost
+
+
+def check(database: Path, entries: Sequence[Entry], is_guarded: bool) -> None:
+    """Raise Refused if the effect of an entry is in doubt. The database stays as it is.
+
+    `is_guarded` says that the database has auth enabled or an alarm.
+    """
+    batches = [entry for entry in entries if entry.kind == EntryKind.BATCH]
+    chunks = [(entry.index, chunk) for entry in batches for chunk in chunks_of(entry.payload)]
+    ops = {op for _, chunk in chunks for op, _, _ in commands_of(chunk.commands)}
+    if not (ops & {Op.TXN, Op.LEASE_REVOKE} and (is_guarded or ops & {Op.AUTH_ENABLE, Op.ALARM})):
+        return
+    with closing(State(database, lease_ttl_min=1, token_ttl_ms=0, now=0.0)) as state:
+        applier = Applier(state)
+        for index, chunk in chunks:
+            if any(_is_in_doubt(state, *command) for command in commands_of(chunk.commands)):
+                raise Refused(f"versions of etcd differ in whether they allow log entry {index}", RUN_ETCD)
+            applier.chunk(chunk)
+
+
+def _is_in_doubt(state: State, op: int, identity: bytes, body: bytes) -> bool:
+    if op == Op.TXN:
+        request = rpc_pb2.TxnRequest.FromString(body)
+        operations = [*request.success, *request.failure]
+        puts = [operation.request_put for operation in operations if operation.HasField("request_put")]
+        if state.alarms.is_out_of_space and txn_cost(request) and not puts:
+            return True
+        is_nested = any(operation.HasField("request_txn") for operation in operations)
+        has_other_rules = is_nested or any(put.lease or put.prev_kv for put in puts)
+    else:
+        has_other_rules = op == Op.LEASE_REVOKE
+    if has_other_rules and state.auth.enabled:
+        try:
+            state.authorizer.check(op, identity, body)
+        except CallFailed:
+            return True
+    return False
