@@ -39,9 +39,8 @@ class SwapWait:
             with suppress(OSError):  # the next start tries again
                 self._mark.unlink()
         elif count <= len(voters) // 2:
-            problem = (
-                f"quorate: {count} of {len(voters)} members {'runs' if count == 1 else 'run'} Quorate; swap another"
-            )
+            verb = "runs" if count == 1 else "run"
+            problem = f"quorate: {count} of {len(voters)} members {verb} Quorate; swap another"
         if problem and problem != self.problem:
             log.warn(problem)
         self.problem = problem
