@@ -10,14 +10,17 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from http import HTTPStatus
 from typing import Final
 
 import grpc
 
 from bench.cases.basic import Case, Context, Figures, Goal
+from bench.cases.maintenance import fill
 from bench.generator import messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
+from harness.nodes.cluster import page
 from quorate.testing import members
 
 KILLS: Final = 5
@@ -27,6 +30,7 @@ SETTLE_S: Final = 1.0  # of puts before and after a member ends
 ANSWERS_BEFORE: Final = 20
 SETTLED_S: Final = 0.01  # answers that the leader had already sent may arrive this long after its death
 AGAIN_S_MAX: Final = 60.0
+SWAP_MEGABYTES: Final = 100
 
 
 class Puts(threading.Thread):
@@ -139,7 +143,30 @@ def sigterm(context: Context) -> Figures:
     return {"gap_ms": statistics.median(gaps_ms), "max_ms": max(gaps_ms), "failed": failed}
 
 
+def swap(context: Context) -> Figures:
+    """Replace two of three members of etcd. Returns the time from the kill of the second until a put is accepted."""
+    with servers.running(servers.etcd(), 3, context.parent) as cluster:
+        first, second, _ = cluster.nodes
+        fill(second, 1 if context.quick else SWAP_MEGABYTES)
+        first.product = second.product = context.product
+        first.kill()
+        first.start()
+        wait_until(lambda: page(first, "/version")[0] == HTTPStatus.OK, "the first member has started")
+        second.wait_ready()
+        second.kill()
+        killed = time.monotonic()
+        second.start()
+        second.wait_ready()
+        return {"pause_s": time.monotonic() - killed}
+
+
 FAILOVER_CASES: Final = (
+    Case(
+        "swap",
+        "three members of etcd with 100 MB, two are replaced: first put that the second accepts",
+        swap,
+        (Goal("pause_s", at_most=10.0, own=True),),
+    ),
     Case(
         "failover",
         "three nodes, kill -9 of the leader: first put that is accepted",
