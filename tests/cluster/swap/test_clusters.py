@@ -35,7 +35,8 @@ def test_no_write_is_lost_while_three_members_are_swapped_in_any_order(version):
     with of_etcd(version, 3, "--snapshot-count=100") as cluster, traffic(cluster.endpoints, 4, seed=seed) as crowd:
         for number, node in enumerate(dice.sample(cluster.nodes, 3)):
             more(crowd, 200, f"before swap {number}", BACK_WITHIN_S)
-            dice.choice([node.kill, node.stop])()
+            may_kill = version != "3.5"  # up to 3.5.2, a killed etcd may itself lose an applied entry
+            (node.kill if may_kill and dice.random() < 0.7 else node.stop)()
             swap(node)
             if number == 0:
                 wait_waiting(node)
@@ -52,11 +53,11 @@ def test_a_member_goes_back_to_etcd_only_while_it_waits(tmp_path):
         first.flags += (wal_dir,)
         cluster.start()
         etcd = first.product
-        for _ in range(2):
-            first.kill()
+        for end in (first.stop, first.kill):
+            end()
             swap(first)
             wait_waiting(first)
-        assert WAITING in first.log_tail()
+        wait_until(lambda: WAITING in (first.directory / f"{first.name}.log").read_text(), "the log says that it waits")
         assert "stop it first" in unswap(first, wal_dir).stderr
         first.stop()
         first.product = etcd
