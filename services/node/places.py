@@ -29,6 +29,8 @@ ALLOWANCES_FILE: Final = "api.allowances"  # in the run directory: the use of th
 RENDERED_FILE: Final = "config.json"  # in the run directory
 LOCK_FILE: Final = "lock"  # in the run directory, locked while the node runs
 ADOPTION: Final = "adoption"  # in the data directory, while a directory of etcd is converted
+# Beside a restored database: the backup's history that it came from, or nothing. That cluster may still write there.
+RESTORED_FROM: Final = "restored-from"
 ETCDS_MEMBER: Final = "member.etcd"  # in the data directory: the original of a converted directory
 CONVERTING: Final = "converting"  # beside the database and beside the log, while the files of an etcd are converted
 REVERTING: Final = "reverting"  # in the same places, while they are put back
