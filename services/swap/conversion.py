@@ -22,7 +22,6 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from quorate.backup.note import RESTORED_FROM
 from quorate.consensus.log.segments import DIRECTORY_MODE, write_durably
 from quorate.consensus.log.wal import SEGMENT_BYTES, Wal, batch_bytes
 from quorate.consensus.members.meta import MetaFiles
@@ -190,6 +189,6 @@ def _complete(config: Config) -> None:
     if (wal / CONVERTED).exists():
         moves.move(moves.files(wal / CONVERTED), wal)
         (wal / CONVERTED).rmdir()
-    write_durably(directory / RESTORED_FROM, b"")  # a continuous backup with this cluster's id is of another history
+    sync_directory(wal)
     (directory / CONVERTING).rename(directory / ETCDS_FILES)
     sync_directory(directory)
