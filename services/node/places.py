@@ -13,6 +13,7 @@ SUPERVISOR_PID_VARIABLE: Final = "QUORATE_SUPERVISOR_PID"  # the process after w
 BOARD_VARIABLE: Final = "QUORATE_BOARD"  # descriptor of the memory that the processes of a node share
 INIT_SOCKET_VARIABLE: Final = "QUORATE_INIT_SOCKET"  # systemd's NOTIFY_SOCKET; the services get another socket
 SUPERVISOR_FILE_VARIABLE: Final = "QUORATE_SUPERVISORD_CONF"  # another supervisord.conf, set by the operator
+SEGMENT_VARIABLE: Final = "QUORATE_WAL_SEGMENT_BYTES"  # for tests on small disks
 TITLE_VARIABLE: Final = "QUORATE_TITLE"  # JSON: the command line that the first process shows, if not its own
 
 FATAL_FILE: Final = "fatal"  # in the run directory: the reason why the node has to stop, written by a service
@@ -31,5 +32,9 @@ ADOPTION: Final = "adoption"  # in the data directory, while a directory of etcd
 # Beside a restored database: the backup's history that it came from, or nothing. That cluster may still write there.
 RESTORED_FROM: Final = "restored-from"
 ETCDS_MEMBER: Final = "member.etcd"  # in the data directory: the original of a converted directory
+CONVERTING: Final = "converting"  # beside the database and beside the log, while the files of an etcd are converted
+REVERTING: Final = "reverting"  # in the same places, while they are put back
+ETCDS_FILES: Final = "etcd-original"  # in the same places: the files of etcd
+SWAPPED: Final = "swapped"  # beside the log, from the conversion until the first leader: the Raft state that etcd left
 RUN_LINK: Final = "run"  # in the data directory: link to the run directory
 RUN_NAME: Final = ".run"  # name of the run directory if it has to be inside the data directory
