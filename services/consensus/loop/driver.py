@@ -123,6 +123,7 @@ class Driver:
         self._hard_state = wal.hard_state
         in_log = known_membership(members.current, wal.recovered, wal.last_index)
         self._rivals = rivals.Rivals(self.member_id, in_log, disk.origin)
+        self._restored_index = disk.meta.snapshot_index if disk.origin.is_recent else 0  # the log begins after it
         self._peer_inbox: list[PeerMessage] = []
         self._arriving = members.current  # of the last snapshot that the core received
         self._turn_due = False
@@ -181,8 +182,8 @@ class Driver:
 
     @property
     def has_empty_log(self) -> bool:
-        """True if this member founds the cluster and has no log entry yet."""
-        return not self.core.last_index and self.core.conf_state.is_voter(self.member_id)
+        """True if this member founds the cluster, perhaps on restored data, and has no log entry yet."""
+        return self.core.last_index in (0, self._restored_index) and self.core.conf_state.is_voter(self.member_id)
 
     def on_log_forgotten(self, witness: int) -> None:
         """End this process and mark the log as incomplete, because member `witness` knows that this member was started

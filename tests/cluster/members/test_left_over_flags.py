@@ -88,6 +88,10 @@ def test_a_member_ends_in_the_cluster_or_with_one_sentence(
         usual, join = first.flags, f"--join=http://{others[0].endpoint}"
         if disk == "restored":
             restore(first)
+            for node in others * (not is_grown):  # a new leader does not know how far the member's log had come
+                node.kill()
+                node.start()
+            others[0].wait_ready()
         first.flags += {
             FORCE: (FORCE,),
             "short": (f"--initial-cluster={first.name}={first.peer_url}",),
