@@ -71,15 +71,21 @@ class Side:
         self.client = client
 
     async def call(self, method: Method[Q, A], request: Q, unless: Sequence[str] = ()) -> A | None:
-        """The answer; None if the call fails with one of these texts. CompactedError is passed on."""
-        try:
-            return await self.client.call(method, request)
-        except CompactedError:
-            raise
-        except EtcdError as error:
-            if error.text in unless:
-                return None
-            raise self.failed(error) from error
+        """The answer; None if the call fails with one of these texts. CompactedError is passed on.
+
+        A write whose answer is lost is sent again, so its repetition has to succeed or to fail with one of the texts.
+        """
+        deadline = time.monotonic() + WITHOUT_ANSWER_S
+        while True:
+            try:
+                return await self.client.call(method, request)
+            except CompactedError:
+                raise
+            except EtcdError as error:
+                if error.text in unless:
+                    return None
+                if method.is_read or error.code not in LOST_CODES or time.monotonic() > deadline:
+                    raise self.failed(error) from error
 
     async def call_with_retries(self, method: Method[Q, A], request: Q) -> A:
         """The answer."""
