@@ -45,6 +45,8 @@ def _quorum(survey: Survey) -> Iterator[Finding]:
                 )
                 yield Finding("bad", "cut-off", text, {"member": survey.name(report)})
         return
+    if survey.best.has("swap"):  # the majority is etcd's
+        return
     if not survey.best.members:
         name = survey.names(survey.reports)
         text = f"{name} has no list of the members, so the others could not be asked: {GIVE_ALL}"
@@ -208,7 +210,8 @@ def _endpoints(survey: Survey) -> Iterator[Finding]:
     listed = {address(url) for member in best.members for url in member["client_urls"]}
     for endpoint, reason in survey.failures.items():
         if address(endpoint) not in listed:
-            yield Finding("warning", "endpoint", f"the endpoint {endpoint} gave no report ({reason})")
+            text = f"the endpoint {endpoint} gave no report ({reason})"
+            yield Finding("warning", "endpoint", text, {"endpoint": endpoint, "reason": reason})
 
 
 def _reported(survey: Survey) -> Iterator[Finding]:

@@ -82,6 +82,12 @@ ERRORS: Final = (
         "disk-full",
         DISK_FULL,
     ),
+    Rule(
+        r"^quorate: (?P<count>\d+) of (?P<voters>\d+) members runs? Quorate",
+        "warning",
+        "swap",
+        "{count} of {voters} members are swapped to Quorate, and etcd serves until they are a majority: swap another",
+    ),
     Rule("not fit to lead: (?P<reason>.*)", "warning", "unfit", "this member is not fit to lead: {reason}"),
     Rule(
         "^quorate: this member lost its (?P<lost>log|database)",

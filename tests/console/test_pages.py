@@ -74,9 +74,10 @@ def test_no_text_is_missing_in_any_language(visitor: Visitor) -> None:
     assert set(texts["en"]) - set(texts["zh"]) == set()
     for name, text in texts["en"].items():
         assert set(re.findall(r"\{(\w+)\}", texts["zh"][name])) <= set(re.findall(r"\{(\w+)\}", text)), name
-    findings = (ROOT / "services" / "api" / "http" / "rest" / "findings.py").read_text()
-    kinds = {f"finding.{kind}" for kind in re.findall(r'type="([\w-]+)"', findings)}
-    assert kinds - set(texts["zh"]) == set()
+    rules = "".join(path.read_text() for path in (ROOT / "services" / "doctor").glob("*.py"))
+    kinds = set(re.findall(r'(?:Finding|Rule)\([^()]*?"(?:bad|warning|good|note)",\s*"([\w-]+)"', rules))
+    translated = {name.split(".")[1] for name in texts["zh"] if name.startswith(("finding.", "advice."))}
+    assert (True, set()) == (len(kinds) > 30, kinds - translated)
 
 
 def test_the_console_is_small() -> None:

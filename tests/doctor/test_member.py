@@ -70,6 +70,7 @@ CASES = [
     (error(lost_database.PROBLEM), "warning healing"),
     (error("quorate: this member and its leader have different histories: {x}"), "bad diverged"),
     (error(TOO_OLD), "bad too-old"),
+    (error("quorate: 1 of 3 members runs Quorate; swap another"), "warning swap"),
     (error("memberID:7 alarm:9 "), "bad error"),
     (error("quorate: an error of {a later} release"), "bad error"),
     ({"third": {"connected": False}}, "warning unreached"),
