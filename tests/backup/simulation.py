@@ -15,9 +15,11 @@ from collections import Counter
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 from unittest import mock
 
 from harness.random_log import RandomLog
+from quorate.backup import archive
 from quorate.backup.catalog import Point
 from quorate.backup.encryption import MAGIC, Keys
 from quorate.backup.restore.choice import Restoration, Unreachable
@@ -266,10 +268,19 @@ def failing_target(run):
 
 def slow_target(run):
     nodes, delay_s = run.dice.choice(([run.shipper()], run.nodes)), run.dice.choice((1, 3, 12))
-    run.excuse(40 + 10 * delay_s)
+    ends_at = run.now + run.dice.uniform(5, 40)
+
+    def delay():
+        """The other members run meanwhile, and their own delays may prolong this one."""
+        run.excuse(delay_s)
+        until = min(run.now + delay_s, ends_at)
+        while run.now < until:
+            run.tick()
+
     for node in nodes:
-        node.target.before_writing = lambda: run.world.run(delay_s)
-    run.wait(run.dice.uniform(5, 40))
+        node.target.before_writing = delay
+    run.wait(ends_at - run.now)
+    run.excuse(delay_s)
     for node in nodes:
         node.target.before_writing = None
 
@@ -323,7 +334,11 @@ FAULTS = [
 
 def simulate(seed, seconds=SECONDS, faults=None):
     """Raises Violation. Returns the counts, with the simulated seconds."""
-    with tempfile.TemporaryDirectory(prefix="quorate-backups-") as directory, mock.patch.object(os, "fsync"):
+    with (
+        tempfile.TemporaryDirectory(prefix="quorate-backups-") as directory,
+        mock.patch.object(os, "fsync", int),  # does nothing, and records no calls
+        mock.patch.object(archive, "os", SimpleNamespace(urandom=random.Random(f"names {seed}").randbytes)),
+    ):
         run = Simulation(seed, Path(directory), faults)
         began = run.now
         try:

@@ -81,8 +81,9 @@ def test_a_bad_number_keeps_the_error_of_etcdctl(word: str, capsys: pytest.Captu
 def test_quorateutl_takes_a_time_where_a_backup_is_continuous() -> None:
     found = {(name, flag) for name, command in commands(quorateutl.main) for flag in flags(command)}
     counts = {(name, flag) for name, flag in found if flag == "--bump-revision"}
-    assert {("restore", "--revision"), ("hashkv", "--rev")} == found - counts
-    assert "at" in [each.name for each in dict(commands(quorateutl.main))["restore"].params]
+    assert {("restore", "--revision"), ("export", "--revision"), ("hashkv", "--rev")} == found - counts
+    for name in ("restore", "export"):
+        assert "at" in [each.name for each in dict(commands(quorateutl.main))[name].params]
 
 
 def test_each_revision_below_v1_takes_a_time() -> None:

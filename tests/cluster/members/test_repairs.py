@@ -64,7 +64,8 @@ def test_a_replacement_survives_a_kill_at_every_step(capsys: Capture) -> None:
         node = joiner(cluster, "new", "--replace", lost.name)
         for step in ("starting an etcd", "removed the lost", "as a learner", "started a new member"):
             node.start()
-            wait_until(logged(node, step), step, 60)
+            is_added = step == "as a learner" and first.metric("quorate_learners")  # just before the last kill
+            wait_until(lambda step=step, is_added=is_added: is_added or logged(node, step)(), step, 60)
             node.kill()
         assert 1 == first.metric("quorate_learners")
         node.start()
