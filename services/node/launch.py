@@ -35,7 +35,7 @@ EXIT_USAGE: Final = 2
 
 AS_FLAGS: Final = {"help": ["--help"], "version": ["--version"]}  # commands of other programs, which are flags here
 PROXIES: Final = ("gateway", "grpc-proxy")  # commands that run a proxy between clients and a cluster
-SWAP_SETTINGS: Final = ("data_dir", "wal_dir", "force_new_cluster")  # all that a conversion of etcd's files reads
+SWAP_SETTINGS: Final = ("data_dir", "wal_dir", "force_new_cluster", "quota_backend_bytes")  # for a conversion
 
 SUPERVISOR_FILE: Final = Path(__file__).parent / "supervisord.conf"
 

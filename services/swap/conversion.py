@@ -30,6 +30,7 @@ from quorate.node.disk.directories import sync_directory
 from quorate.node.launcher.etcd_data import is_etcds_database
 from quorate.node.places import CONVERTING, ETCDS_FILES, REVERTING, SEGMENT_VARIABLE, SWAPPED
 from quorate.node.settings.config import Config
+from quorate.proto import rpc_pb2
 from quorate.storage.backup import etcd_reader, restoration
 from quorate.storage.backup.bbolt.reader import BboltFile
 from quorate.swap import etcd_member, moves, rehearsal, undo
@@ -42,6 +43,7 @@ log = logs.named()
 
 NEW_DATABASE: Final = "new.db"
 CONVERTED: Final = "converted"
+QUOTA_SHARE: Final = 0.9  # small records take more room than in etcd
 PROGRESS_S: Final = 2.0  # between two lines of the log
 
 
@@ -85,7 +87,7 @@ def _prepare(config: Config) -> None:
     try:
         for draft in drafts:
             draft.mkdir(mode=DIRECTORY_MODE)
-        _write_database(member, drafts[0] / NEW_DATABASE)
+        _write_database(member, drafts[0] / NEW_DATABASE, config.quota_bytes)
         _write_log(member, drafts[1])
         _keep(config.database_path, drafts[0] / config.database_path.name)
         for made in (*drafts, directory, config.wal_path):
@@ -143,12 +145,16 @@ def _without_checkpoint(lease: bytes) -> bytes:
     return b"\x08" + varint(found.get(1, 0)) + b"\x10" + varint(found.get(2, 0))
 
 
-def _write_database(member: EtcdMember, target: Path) -> None:
+def _write_database(member: EtcdMember, target: Path, quota_bytes: int | None) -> None:
     meta = member.meta
     with etcd_reader.opened(member.database) as file:
         etcd_reader.write_database(_Source(file), target)
         alarms = [(found.get(2, 0), found.get(1, 0)) for found in (fields(key) for key, _ in file.items(b"alarm"))]
         has_auth = dict(file.items(b"auth")).get(b"authEnabled") == b"\1"
+    size_bytes, is_full = target.stat().st_size, any(kind == rpc_pb2.NOSPACE for kind, _ in alarms)
+    if quota_bytes is not None and size_bytes > QUOTA_SHARE * quota_bytes and not is_full:
+        reason = f"Quorate needs {size_bytes} bytes for its data, and would soon refuse writes"
+        raise Refused(reason, f"give all members --quota-backend-bytes={2 * size_bytes}, or compact etcd first")
     restoration.place(target, meta.snapshot_index, meta.snapshot_term, meta.membership.cluster_id, alarms)
     rehearsal.check(target, member.entries, has_auth or bool(alarms))
 

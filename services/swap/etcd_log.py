@@ -92,7 +92,7 @@ class EtcdLog:
 def read(segments: Sequence[Path], applied_index: int) -> EtcdLog:
     """Read the segments in the order of their names. Raises DamagedEtcdLog or OSError.
 
-    To bound the memory, entries up to `applied_index` keep their data only if it may be a request of the v2 API.
+    To bound the memory, entries up to `applied_index` keep only changes of members and possible requests of v2.
     """
     log = EtcdLog()
     for written, (kind, data) in enumerate(_records(segments, log)):
@@ -109,7 +109,7 @@ def _note(log: EtcdLog, kind: int, found: dict[int, Any], written: int, applied_
     match kind:
         case RecordType.ENTRY:
             index, data = _number(found, 3), _bytes(found, 4)
-            if index <= applied_index and not data.startswith(_V2_TAGS):
+            if index <= applied_index and _number(found, 1) == NORMAL and not data.startswith(_V2_TAGS):
                 data = b""
             position = index - log.entries[0].index if log.entries else 0
             del log.entries[position if 0 <= position <= len(log.entries) else 0 :]  # a gap follows a snapshot

@@ -12,7 +12,7 @@ from quorate.consensus.raft.messages import NOBODY, ConfState, Entry, HardState
 from quorate.node.settings.config import Config
 from quorate.storage.backup import etcd_reader
 from quorate.storage.backup.etcd_reader import Buckets
-from quorate.swap import etcd_log
+from quorate.swap import etcd_log, v2_members
 from quorate.swap.etcd_log import NORMAL, DamagedEtcdLog, EtcdEntry, EtcdLog
 from quorate.swap.refusal import BY_FILE, REPLACE, RUN_ETCD, Refused
 from quorate.swap.translation import V2_KEYS, translate
@@ -52,7 +52,10 @@ def read(config: Config) -> EtcdMember:
         conf = _raft_conf(file, log, applied) if version <= (3, 5) else None
         membership = _membership(file, log, index, conf)
     if version <= (3, 5):  # later versions do not start with keys of the v2 API
-        _check_v2_store(database.with_name(f"{snapshot.term:016x}-{snapshot.index:016x}.snap"), log, applied)
+        root = (
+            _v2_store(database.with_name(f"{snapshot.term:016x}-{snapshot.index:016x}.snap")) if snapshot.index else {}
+        )
+        membership = replace(membership, members=v2_members.updated(membership.members, root, applied))
     last_term = entries[-1].term if entries else term  # etcd writes entries before the state of the same batch
     vote = log.vote if log.term >= last_term else NOBODY
     state = HardState(max(log.term, last_term), vote, max(log.commit_index, index))
@@ -113,26 +116,29 @@ def _membership(file: Buckets, log: EtcdLog, index: int, conf: ConfState | None)
     if conf is None:
         voters = tuple(sorted(member.id for member in listed if not member.is_learner))
         conf = ConfState(voters, (), tuple(sorted(member.id for member in listed if member.is_learner)))
+        stored = json_object(dict(file.items(b"meta")).get(b"confState") or b"{}")
+        counted, learning = (set(stored.get(name) or ()) for name in ("voters", "learners"))
+        if counted | learning == conf.members() and counted != set(voters):  # etcd #20793, #21694
+            raise Refused("its database lists other voters than its Raft state", BY_FILE)
     members = {member.id: replace(member, is_learner=member.id in conf.learners) for member in listed}
     if conf.is_joint or conf.members() != members.keys():
         raise Refused("its database lists other members than its Raft state", BY_FILE)
-    if log.member_id not in members:
-        raise Refused(f"member {log.member_id:x} was removed from its cluster, or has not caught up", RUN_ETCD)
     removed = frozenset(int(key, 16) for key, _ in file.items(b"members_removed"))
+    if log.member_id in removed - members.keys():
+        raise Refused(f"member {log.member_id:x} was removed from its cluster", "add it again on an empty directory")
+    if log.member_id not in members:
+        raise Refused(f"member {log.member_id:x} has not caught up with its cluster", RUN_ETCD)
     return Membership(log.cluster_id, index, conf, members, removed - members.keys())
 
 
-def _check_v2_store(snapshot: Path, log: EtcdLog, applied: list[EtcdEntry]) -> None:
-    """Refuse keys of the v2 API. They are not in the database, but in the snapshot file and the entries after it."""
-    if log.snapshot.index:
-        if not snapshot.exists():
-            raise Refused(f"{snapshot} is missing", REPLACE)
-        store = json.loads(fields(fields(snapshot.read_bytes())[2])[1])
-        if any(_has_keys(node) for name, node in store["Root"]["Children"].items() if name != "0"):  # 0: the members
-            raise Refused(*V2_KEYS)
-    for entry in applied:
-        if entry.type == NORMAL and entry.data:
-            translate(entry)
+def _v2_store(snapshot: Path) -> dict[str, Any]:
+    """The top folders of the v2 store in a snapshot file. Refuses keys of the v2 API."""
+    if not snapshot.exists():
+        raise Refused(f"{snapshot} is missing", REPLACE)
+    root: dict[str, Any] = json.loads(fields(fields(snapshot.read_bytes())[2])[1])["Root"]["Children"]
+    if any(_has_keys(node) for name, node in root.items() if name != "0"):  # 0: the members
+        raise Refused(*V2_KEYS)
+    return root
 
 
 def _has_keys(node: dict[str, Any]) -> bool:

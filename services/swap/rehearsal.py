@@ -1,7 +1,8 @@
 """Applies the translated entries on trial, to find those that etcd may have applied and Quorate would reject.
 
 Quorate checks rights as strictly as the newest etcd. Earlier patch releases check less in transactions and for leases,
-and the files do not name the patch release. etcd also lets a nested put pass the alarm NOSPACE.
+and the files do not name the patch release. etcd also lets a nested put pass the alarm NOSPACE, may keep two
+permissions for one range, and in early patch releases accepts permissions for empty ranges.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from quorate.consensus.raft.messages import Entry, EntryKind
 from quorate.proto import rpc_pb2
+from quorate.storage.auth.permissions import is_valid_grant
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
 from quorate.swap.refusal import RUN_ETCD, Refused
@@ -28,7 +30,8 @@ def check(database: Path, entries: Sequence[Entry], is_guarded: bool) -> None:
     batches = [entry for entry in entries if entry.kind == EntryKind.BATCH]
     chunks = [(entry.index, chunk) for entry in batches for chunk in chunks_of(entry.payload)]
     ops = {op for _, chunk in chunks for op, _, _ in commands_of(chunk.commands)}
-    if not (ops & {Op.TXN, Op.LEASE_REVOKE} and (is_guarded or ops & {Op.AUTH_ENABLE, Op.ALARM})):
+    has_checks = ops & {Op.TXN, Op.LEASE_REVOKE} and (is_guarded or ops & {Op.AUTH_ENABLE, Op.ALARM})
+    if not (has_checks or Op.ROLE_GRANT_PERMISSION in ops):
         return
     with closing(State(database, lease_ttl_min=1, token_ttl_ms=0, now=0.0)) as state:
         applier = Applier(state)
@@ -39,6 +42,11 @@ def check(database: Path, entries: Sequence[Entry], is_guarded: bool) -> None:
 
 
 def _is_in_doubt(state: State, op: int, identity: bytes, body: bytes) -> bool:
+    if op == Op.ROLE_GRANT_PERMISSION:
+        grant = rpc_pb2.AuthRoleGrantPermissionRequest.FromString(body)
+        key, range_end = grant.perm.key, grant.perm.range_end
+        ends = [each.range_end for each in state.auth.permissions_of(grant.name) if each.key == key]
+        return not is_valid_grant(key, range_end) or (range_end in ends and len(ends) > 1)
     if op == Op.TXN:
         request = rpc_pb2.TxnRequest.FromString(body)
         operations = [*request.success, *request.failure]

@@ -1,6 +1,6 @@
 """Entries of etcd have one translation, and the effect that they had in etcd."""
 
-from contextlib import closing
+from contextlib import closing, nullcontext
 
 import pytest
 
@@ -100,6 +100,26 @@ def test_a_granted_lease_expires_like_one_from_the_database(tmp_path):
 )
 def test_an_entry_that_only_some_versions_allow_is_refused(tmp_path, log):
     with pytest.raises(Refused, match="versions of etcd differ"):
+        rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
+
+
+@pytest.mark.parametrize(
+    ("ranges", "is_refused"),
+    [
+        ([(b"k", b"l"), (b"k", b"l")], False),
+        ([(b"k", b"k1"), (b"k", b"l")], False),
+        ([(b"k", b"k1"), (b"k", b"l"), (b"k", b"l")], True),  # etcd compares only with the first of a key
+        ([(b"", b"")], True),
+        ([(b"l", b"k")], True),
+    ],
+)
+def test_a_grant_that_etcd_may_store_otherwise_is_refused(tmp_path, ranges, is_refused):
+    log = [request(1200, rpc.AuthRoleAddRequest(name="r"))]
+    for key, range_end in ranges:
+        log.append(
+            request(1203, rpc.AuthRoleGrantPermissionRequest(name="r", perm={"key": key, "range_end": range_end}))
+        )
+    with pytest.raises(Refused, match="versions of etcd differ") if is_refused else nullcontext():
         rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 

@@ -329,6 +329,10 @@ class AuthStore:
         self._raise_revision()
         return rpc_pb2.AuthRoleDeleteResponse()
 
+    def permissions_of(self, role: str) -> list[auth_pb2.Permission]:
+        """The permissions of a role; none if it does not exist."""
+        return list(self._roles[role].keyPermission) if role in self._roles else []
+
     def _grant_permission(self, body: bytes) -> Message:
         request = rpc_pb2.AuthRoleGrantPermissionRequest.FromString(body)
         if not request.HasField("perm"):

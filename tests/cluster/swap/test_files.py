@@ -4,6 +4,7 @@ import os
 import shutil
 import threading
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -14,9 +15,9 @@ from quorate.node.launcher.etcd_data import is_etcds_database, needs_conversion
 from quorate.node.places import SEGMENT_VARIABLE
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
-from quorate.swap import undo
+from quorate.swap import etcd_member, undo
 from quorate.swap.__main__ import attempt
-from tests.cluster.swap.etcds import of_etcd
+from tests.cluster.swap.etcds import VERSIONS, of_etcd
 
 
 @pytest.fixture(scope="module")
@@ -82,6 +83,31 @@ def test_a_conversion_that_is_killed_at_any_step_is_completed(config, tmp_path):
         assert not needs_conversion(copy)
         undo.revert(copy)  # compares the log with that of the conversion
         assert original == files(copy)
+
+
+def test_data_that_would_fill_the_quota_is_refused(config):
+    original = files(config)
+    assert "give all members --quota-backend-bytes=" in attempt(replace(config, quota_backend_bytes=10_000))
+    assert original == files(config)
+
+
+@VERSIONS
+@pytest.mark.parametrize("later_writes", [0, 12], ids=["in the log", "in the snapshot"])
+def test_the_present_names_and_urls_of_the_members_are_kept(version, later_writes):
+    with of_etcd(version, 1, *["--snapshot-count=5"] * bool(later_writes)) as cluster:
+        (node,) = cluster.nodes
+        with calling(node.endpoint) as caller:
+            (member,) = caller.unary("Cluster/MemberList", rpc.MemberListRequest()).members
+            caller.unary("Cluster/MemberUpdate", rpc.MemberUpdateRequest(ID=member.ID, peerURLs=["http://127.0.0.1:1"]))
+        for _ in range(later_writes):
+            node.wait_ready()
+        cluster.stop()
+        (found,) = etcd_member.read(Config(data_dir=str(node.data_dir))).meta.membership.members.values()
+    assert (member.name, ("http://127.0.0.1:1",), tuple(member.clientURLs)) == (
+        found.name,
+        found.peer_urls,
+        found.client_urls,
+    )
 
 
 def test_a_reversal_that_is_killed_at_any_step_is_completed(config, tmp_path):
