@@ -140,9 +140,11 @@ class Simulation:
     # --- the rules ---
 
     def check_loss(self):
-        ages = [node.age_s for node in self.nodes if node.runs and node.has_quorum and node.keys is self.world.keys]
+        """A member whose own writes fail reports that, and does not learn what the others have stored."""
+        sound = [node for node in self.nodes if node.runs and node.has_quorum and not node.state.problem]
+        ages = [node.age_s for node in sound if node.keys is self.world.keys]
         has_period = all(node.shipper.survey.base for node in self.nodes)  # a compaction may have passed the backup
-        if self.now > self.promises_from and has_period and max(ages) > LOSS_S_MAX:
+        if self.now > self.promises_from and has_period and max(ages, default=0) > LOSS_S_MAX:
             raise Violation(f"loss: the members report {ages} s")
 
     def check(self):
