@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.node.settings.advice import RESTORE_BACKUP, RESTORE_DATABASE
+
 RUN_ETCD: Final = "start etcd on it again, wait until it has caught up, stop it with SIGTERM, and retry"
 REPLACE: Final = (
     "swap the other members, and once they serve, start this one on an empty data directory with "
-    "--initial-cluster-state existing; if it is the only member, restore a backup, or with the loss of the last writes "
-    "its member/snap/db, by `quorateutl snapshot restore --skip-hash-check`"
+    f"--initial-cluster-state existing; if it is the only member, use a backup, or keep member/snap/db, which may lack "
+    f"the last writes: {RESTORE_DATABASE}"
 )
-BY_FILE: Final = "move the cluster by `etcdctl snapshot save` and `quorateutl snapshot restore`"
+BY_FILE: Final = f"move the cluster by file: run `etcdctl snapshot save`, and {RESTORE_BACKUP}"
 
 
 class Refused(Exception):

@@ -20,6 +20,7 @@ from quorate.consensus.members.meta import MetaFiles
 from quorate.node.disk.directories import sync_directory
 from quorate.node.launcher.etcd_data import is_etcds_database
 from quorate.node.places import CONVERTING, ETCDS_FILES, REVERTING, SWAPPED
+from quorate.node.settings.advice import BACK_TO_ETCD
 from quorate.node.settings.config import Config
 from quorate.swap import moves
 from quorate.swap.refusal import Refused
@@ -72,7 +73,7 @@ def _check(config: Config) -> None:
     if not (path / SWAPPED).exists() or (path / SWAPPED).read_bytes() != _current_promises(config):
         raise Refused(
             "the member has taken part in an election under Quorate, and its old files could split the cluster",
-            "go back with `quoratectl snapshot save` and `etcdutl snapshot restore` on all members",
+            BACK_TO_ETCD,
         )
 
 

@@ -19,6 +19,7 @@ RESTORE_BACKUP: Final = f"restore a backup with `quorateutl snapshot restore` ({
 RESTORE_DATABASE: Final = (
     f"`quorateutl snapshot restore --skip-hash-check` makes a data directory of it ({_CONDITIONS})"
 )
+BACK_TO_ETCD: Final = f"go back with `quoratectl snapshot save` and `etcdutl snapshot restore` ({_CONDITIONS})"
 
 
 def restore_as_configured(config: Config, database: Path) -> str:
