@@ -9,13 +9,13 @@ import argparse
 import filecmp
 import json
 import shutil
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 from google.protobuf import descriptor_pb2
-from grpc_tools import protoc
 
 HERE = Path(__file__).resolve().parent
 GENERATED = ("*_pb2.py", "*_pb2.pyi", "descriptions.json")
@@ -48,7 +48,7 @@ def compile_into(root: Path) -> Path:
         shutil.copyfile(source, package / source.name)
     described = root / "descriptors"
     arguments = [
-        "protoc",
+        *(sys.executable, "-m", "grpc_tools.protoc"),  # it aborts a process that has many open files
         f"--proto_path={root}",
         f"--python_out={root}",
         f"--plugin=protoc-gen-mypy={Path(sys.executable).with_name('protoc-gen-mypy')}",
@@ -57,7 +57,7 @@ def compile_into(root: Path) -> Path:
         "--include_source_info",
         *(f"quorate/proto/{source.name}" for source in sorted(package.glob("*.proto"))),
     ]
-    if protoc.main(arguments) != 0:
+    if subprocess.run(arguments, check=False).returncode:
         raise SystemExit("protoc failed")
     descriptions = dict(sorted(read_comments(described.read_bytes())))
     (package / "descriptions.json").write_text(json.dumps(descriptions, indent=1, ensure_ascii=False) + "\n")

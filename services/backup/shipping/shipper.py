@@ -154,6 +154,10 @@ class Shipper:
                 self._read(self._writer)
                 self._writer.close_piece()
                 self._writer.store()
+        self.close()
+
+    def close(self) -> None:
+        """Release the shipping thread's connection to the database."""
         self._source.close()
 
     # --- standing by ---
