@@ -13,7 +13,7 @@ from quorate.storage.machine.authorizer import LEASE_COMMANDS
 from quorate.storage.machine.state import State
 from quorate.wire import levels
 from quorate.wire.lineage import Lineage
-from quorate.wire.messages import EntryKind
+from quorate.wire.messages import EntryKind, Op
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
 from tests.storage.member import Member
 
@@ -37,7 +37,8 @@ def first_difference(expected: list[str], found: list[str]) -> tuple[int, str, s
 def test_the_random_log_has_every_command(tmp_path: Path) -> None:
     member = Member(tmp_path / "db")
     member.close()
-    assert {*member.applier._commands, *AUTH_COMMANDS} == set(RandomLog(SEED, levels.KNOWN, of_this_version).bodies)
+    proposed = {*member.applier._commands, *AUTH_COMMANDS} - {Op.LEASE_INHERIT}  # only a conversion writes it (ADR 17)
+    assert proposed == set(RandomLog(SEED, levels.KNOWN, of_this_version).bodies)
 
 
 def test_all_releases_apply_the_entries_of_this_version_alike(tmp_path: Path) -> None:
