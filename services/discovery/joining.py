@@ -20,6 +20,8 @@ from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.consensus.log.segments import DIRECTORY_MODE, segment_paths, write_durably
+from quorate.consensus.log.wal_format import DamagedLog
+from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.start.member_list import FetchMembers, fetch_members
 from quorate.discovery import v3
 from quorate.discovery.registry import DiscoveryFailed
@@ -62,18 +64,31 @@ def mark_of(config: Config) -> Path:
 
 def settings(config: Config) -> dict[str, Any]:
     """Enter the cluster unless the member has a log, and return the settings for the start. Raises DiscoveryFailed."""
-    if segment_paths(config.wal_path):
+    has_log = bool(segment_paths(config.wal_path))
+    if has_log and not _has_lost_membership(config):
         log.info("this member has data and keeps its cluster; --join and --replace change no members")
         return {"initial_cluster_state": "existing", "initial_cluster": ""}
 
     async def entered() -> Sequence[rpc.Member]:
         async with connect(config, config.join) as connection:
-            return await enter(config, connection, _prober(config))
+            return await (listed(connection) if has_log else enter(config, connection, _prober(config)))
 
-    members = asyncio.run(entered())
+    try:
+        members = asyncio.run(entered())
+    except EtcdError as error:  # only the list was needed, so that the member can heal
+        raise DiscoveryFailed(
+            f"this member lost its membership, and {','.join(config.join)} gives none: {error}"
+        ) from error
     own = own_entry(config, members)
     pairs = (f"{config.name if one is own else f'{one.ID:x}'}={url}" for one in members for url in one.peerURLs)
     return {"initial_cluster_state": "existing", "initial_cluster": ",".join(pairs)}
+
+
+def _has_lost_membership(config: Config) -> bool:
+    try:
+        return MetaFiles(config.wal_path).read() is None
+    except DamagedLog:
+        return True
 
 
 def connect(config: Config, endpoints: Sequence[str]) -> Connection:

@@ -209,6 +209,17 @@ def test_no_left_over_flag_leaves_a_second_history(
             assert end in (ENDED, MEMBER) or (end == OUTSIDER and founds_another), flags
 
 
+@pytest.mark.parametrize("content", [None, b"damaged"])
+def test_a_member_that_joined_heals_without_its_membership(tmp_path: Path, monkeypatch, content: bytes | None) -> None:
+    world = World(tmp_path, ORIGINS[1])
+    monkeypatch.setattr(joining, "connect", world.connect)
+    world.prepare("whole", world.own)
+    for path in world.own.wal_path.glob("meta.*"):
+        path.unlink() if content is None else path.write_bytes(content)
+    config = replace(world.own, **JOIN)
+    assert [ENDED, MEMBER] == [world.run(config, peers) for peers in ("gone", "there")]
+
+
 def forced(world: World, **flags: Any) -> Start:
     return world.start(replace(world.own, force_new_cluster=True, **flags))
 
