@@ -6,6 +6,7 @@ backup grows. Each founder then restores into a draft and *offers* the name of i
 cluster that it would found. It starts on the draft once all founders offer the same.
 
 A member whose flags do not describe the backup's cluster had joined it later. It only answers, and joins again.
+The founders do without a minority of such members, which had replaced founders.
 
 A member that finds a running peer restores nothing. It starts as an added member does, which can never be elected on
 its empty log, and gets its data from the leader.
@@ -48,6 +49,7 @@ from quorate.wire import system
 
 BUMP: Final = 1_000_000_000  # etcd's advice for Kubernetes: above every revision that the lost cluster has issued
 NOTHING: Final = "no backup"  # in the place of a piece: the offer to found an empty cluster
+JOINS: Final = "to join later"  # the offer of a member whose flags found nothing
 ROUND_S: Final = 0.3
 SEARCH_S: Final = 2.0  # between two looks at the target
 QUIET_S_MAX: Final = 60.0  # in which the backup must not grow; otherwise somewhat more than between two idle pieces
@@ -184,12 +186,15 @@ class _Start:
 
     def _is_ready(self, found: Found | BaseException | None) -> bool:
         is_offered = isinstance(found, Found) and self._port.offer == self._offer(found)
-        return is_offered and all(map(self._agrees, self._founders))
+        others = [urls for urls in self._founders if not self._agrees(urls)]
+        is_majority = 2 * len(others) <= len(self._founders)
+        return is_offered and is_majority and all(self._port.offers[urls[0]] == JOINS for urls in others)
 
     def _advance(self, found: Found) -> None:
         """Take the next step of a member whose peers all lack data."""
         quiet_s = min(QUIET_S_MAX, (IDLE_INTERVALS + 1) * self._config.backup_interval / 1000)
         if not found.is_founder:
+            self._port.offer = JOINS
             self._note("this member joined the backup's cluster later, and its founders have to restore it")
         elif found.piece != NOTHING and self._searched_at - self._found_at < quiet_s:
             self._note(f"the backup has to stay unchanged for {quiet_s:g} s, or a member with data still writes it")
@@ -206,7 +211,8 @@ class _Start:
         return not set(peer).isdisjoint(self.own)
 
     def _agrees(self, peer: Urls) -> bool:
-        return bool(self._port.offer) and any(self._port.offers.get(url) == self._port.offer for url in peer)
+        offer = self._port.offer
+        return offer not in ("", JOINS) and any(self._port.offers.get(url) == offer for url in peer)
 
     def _prepare(self, found: Found) -> None:
         self._port.offer, self.restoration = "", None

@@ -85,6 +85,21 @@ def test_a_founder_waits_for_the_members_that_joined_it(tmp_path):
             assert [(b"v", revision + BUMP)] * 2 == [read(founder), read(joiner)]
 
 
+def test_a_member_that_replaced_a_founder_joins_the_restored_ones(tmp_path):
+    with Cluster(3, *flags(tmp_path)) as cluster:
+        first, _, replaced = nodes = cluster.nodes
+        revision = shipped(nodes, b"v")
+        for node in nodes:
+            lose(node)
+        replaced.own_flags = lambda _cluster, own=replaced.own_flags: without_cluster(own(nodes))
+        replaced._flags += (f"--join=http://{first.endpoint}", f"--replace={replaced.name}")
+        for node in nodes:
+            node.start(wait=False)
+        for node in nodes:
+            node.wait_ready(90)
+        assert [(b"v", revision + BUMP)] * 3 == list(map(read, nodes))
+
+
 def without_cluster(words):
     pairs = zip(words[::2], words[1::2], strict=True)
     return tuple(word for pair in pairs if not pair[0].startswith("--initial-cluster") for word in pair)
