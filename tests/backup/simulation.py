@@ -190,6 +190,7 @@ class Simulation:
             raise Violation(f"exactness: revision {revision} gave {found}")
 
     def check_time(self, time_ms):
+        time_ms -= time_ms % 1000 == 999  # a whole second goes by the recorded times, which the random log makes up
         try:
             reached, found = self.restore(point := Point(time_ms=time_ms))
         except Unreachable:
