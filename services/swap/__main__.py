@@ -18,6 +18,7 @@ from quorate.node.process.default_signals import end_on_signals
 from quorate.node.settings.config import Config
 from quorate.storage.db.database import DiskFull
 from quorate.storage.db.schema import DamagedDatabase
+from quorate.swap import probes
 from quorate.swap.conversion import convert
 from quorate.swap.etcd_log import DamagedEtcdLog
 from quorate.swap.refusal import REPLACE, Refused
@@ -47,7 +48,9 @@ def main() -> None:
     end_on_signals()
     config = Config(**json.loads(sys.argv[1]))
     logs.start(config, "node")
-    if failure := attempt(config):
+    with probes.answering(config):
+        failure = attempt(config)
+    if failure:
         sys.exit(f"quorate: cannot take over {config.data_dir} (--data-dir) from etcd, because {failure}")
     succession.exec_launcher(sys.argv[2:])
 

@@ -1,5 +1,6 @@
 """The members of a cluster of real etcd are swapped one at a time."""
 
+import os
 import random
 import subprocess
 import sys
@@ -12,6 +13,7 @@ from harness.nodes import servers
 from harness.nodes.cluster import page
 from harness.programs import reference
 from quorate.proto import rpc_pb2 as rpc
+from quorate.swap.probes import CONVERTING
 from tests.cluster.checked_load import judged, more
 from tests.cluster.swap.etcds import VERSIONS, ended, of_etcd, swap
 
@@ -72,6 +74,21 @@ def test_a_member_goes_back_to_etcd_only_while_it_waits(tmp_path):
         first.wait_ready()
         first.stop()
         assert "could split the cluster" in unswap(first, wal_dir).stderr
+
+
+def test_a_member_that_converts_answers_probes_and_can_be_stopped():
+    with of_etcd(reference.GENERATION, 1) as cluster:
+        (node,) = cluster.nodes
+        node.stop()
+        os.mkfifo(stall := node.data_dir / "member/wal/stall.wal")  # opening it blocks, like a slow disk
+        swap(node)
+        wait_until(lambda: page(node, "/livez")[0] == 200, "the member is alive")
+        assert (503, f"{CONVERTING}\n") == page(node, "/readyz")
+        node.process.terminate()
+        wait_until(lambda: node.process.poll() is not None, "the member ends")
+        stall.unlink()
+        node.start()
+        node.wait_ready()
 
 
 def test_a_learner_and_an_alarm_stay():
