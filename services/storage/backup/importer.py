@@ -17,7 +17,7 @@ from quorate.storage.db import schema
 from quorate.storage.db.records import BLOB_TAG, message_field, tombstone_blob
 from quorate.wire.messages import record_id
 
-ROWS_AT_ONCE: Final = 1000
+BYTES_AT_ONCE: Final = 1 << 18
 _INSERT: Final = "INSERT INTO history VALUES (?, ?, ?, ?, ?)"
 
 
@@ -87,7 +87,7 @@ def _write_history(
     newest: dict[bytes, int] = {}
     lease_of: dict[bytes, int] = {}
     rows: list[tuple[int, int, int, bytes, bytes]] = []
-    main = 0
+    main = held_bytes = 0
     for main, sub, is_tombstone, key_value in records:
         pair = kv_pb2.KeyValue.FromString(key_value)
         key = pair.key
@@ -102,9 +102,11 @@ def _write_history(
             lease_of[key] = pair.lease
         else:
             lease_of.pop(key, None)
-        if len(rows) == ROWS_AT_ONCE:
+        held_bytes += len(blob)
+        if held_bytes >= BYTES_AT_ONCE:
             connection.executemany(_INSERT, rows)
             rows.clear()
+            held_bytes = 0
     connection.executemany(_INSERT, rows)
     return newest, lease_of, main
 
