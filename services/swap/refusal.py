@@ -6,7 +6,10 @@ from typing import Final
 
 from quorate.node.settings.advice import RESTORE_BACKUP, RESTORE_DATABASE
 
-RUN_ETCD: Final = "start etcd on it again, wait until it has caught up, stop it with SIGTERM, and retry"
+RUN_ETCD: Final = (
+    "start etcd on it again, wait until it has caught up, stop it with SIGTERM, and retry; if the cluster already "
+    "serves under Quorate, start this member on an empty data directory with --initial-cluster-state existing instead"
+)
 REPLACE: Final = (
     "swap the other members, and once they serve, start this one on an empty data directory with "
     f"--initial-cluster-state existing; if it is the only member, use a backup, or keep member/snap/db, which may lack "

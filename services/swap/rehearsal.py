@@ -53,13 +53,26 @@ def _is_in_doubt(state: State, op: int, identity: bytes, body: bytes) -> bool:
         puts = [operation.request_put for operation in operations if operation.HasField("request_put")]
         if state.alarms.is_out_of_space and txn_cost(request) and not puts:
             return True
-        is_nested = any(operation.HasField("request_txn") for operation in operations)
-        has_other_rules = is_nested or any(put.lease or put.prev_kv for put in puts)
-    else:
-        has_other_rules = op == Op.LEASE_REVOKE
-    if has_other_rules and state.auth.enabled:
-        try:
+        oldest = _as_checked_by_all_versions(request).SerializeToString()
+        return _is_denied(state, op, identity, body) and not _is_denied(state, op, identity, oldest)
+    return op == Op.LEASE_REVOKE and _is_denied(state, op, identity, body)
+
+
+def _as_checked_by_all_versions(request: rpc_pb2.TxnRequest) -> rpc_pb2.TxnRequest:
+    """The transaction without nested ones, and its puts without leases and previous values."""
+    checked = rpc_pb2.TxnRequest(compare=request.compare)
+    for operation in (*request.success, *request.failure):
+        if operation.HasField("request_put"):
+            checked.success.add().request_put.key = operation.request_put.key
+        elif not operation.HasField("request_txn"):
+            checked.success.append(operation)
+    return checked
+
+
+def _is_denied(state: State, op: int, identity: bytes, body: bytes) -> bool:
+    try:
+        if state.auth.enabled:
             state.authorizer.check(op, identity, body)
-        except CallFailed:
-            return True
+    except CallFailed:
+        return True
     return False

@@ -123,6 +123,39 @@ def test_a_grant_that_etcd_may_store_otherwise_is_refused(tmp_path, ranges, is_r
         rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 
+MAY_WRITE_K = [
+    request(1200, rpc.AuthRoleAddRequest(name="r"), b"root"),
+    request(1203, rpc.AuthRoleGrantPermissionRequest(name="r", perm={"permType": "WRITE", "key": b"k"}), b"root"),
+    request(1104, rpc.AuthUserGrantRoleRequest(user="guest", role="r"), b"root"),
+    request(8, GRANT),
+    request(4, rpc.PutRequest(key=b"other", lease=5), b"root"),
+]
+
+
+@pytest.mark.parametrize(
+    "disputed",
+    [
+        {"request_txn": {"success": [{"request_put": {"key": b"other"}}]}},
+        {"request_put": {"key": b"k", "lease": 5}},
+        {"request_put": {"key": b"k", "prev_kv": True}},
+    ],
+)
+@pytest.mark.parametrize(
+    "denied_by_all",
+    [
+        {},
+        {"compare": [{"key": b"other"}]},
+        {"failure": [{"request_range": {"key": b"other"}}]},
+        {"failure": [{"request_put": {"key": b"other"}}]},
+        {"failure": [{"request_delete_range": {"key": b"k", "prev_kv": True}}]},
+    ],
+)
+def test_a_transaction_is_in_doubt_only_if_some_version_allows_it(tmp_path, disputed, denied_by_all):
+    log = [*AUTH, *MAY_WRITE_K, request(6, rpc.TxnRequest(success=[disputed], **denied_by_all), b"guest")]
+    with nullcontext() if denied_by_all else pytest.raises(Refused, match="versions of etcd differ"):
+        rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
+
+
 def test_a_rehearsal_accepts_what_all_versions_judge_alike_and_changes_nothing(tmp_path):
     log = [*AUTH, request(6, NESTED, b"root"), request(4, PUT, b"guest")]
     rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
