@@ -22,6 +22,7 @@ from harness.chaos.record import FIGURES, Record
 from harness.chaos.run import run
 from harness.chaos.verdicts import Late, Verdict, repeating_late, verdict, worst
 from harness.deadlines import MissedDeadline
+from harness.nodes import servers
 from harness.nodes.releases import release
 
 REFUSALS_SHOWN = 5
@@ -41,7 +42,9 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, default=0, help="1, 3 or 5; 0: drawn, mostly 3")
     parser.add_argument("--only", action="append", default=[], help="part of the names of faults; repeatable")
     parser.add_argument(
-        "--upgrade-from", metavar="VERSION", help="start with members of this release or commit and upgrade them"
+        "--upgrade-from",
+        metavar="VERSION",
+        help="start with members of this release or commit, or of real `etcd`, and replace them one by one",
     )
     parser.add_argument("--repeat-late", action="store_true", help="repeat a seed once if it only missed deadlines")
     parser.add_argument("--sum", type=Path, nargs="?", const=FIGURES, help="add up a file of figures instead")
@@ -51,7 +54,7 @@ def main() -> int:
     if arguments.sum is not None:
         print(json.dumps(summed(arguments.sum), indent=1))
         return 0
-    earlier = release(arguments.upgrade_from) if arguments.upgrade_from else None
+    earlier = _earlier(arguments.upgrade_from) if arguments.upgrade_from else None
     more = [f"--only {shlex.quote(word)}" for word in arguments.only]
     more += [f"--upgrade-from {arguments.upgrade_from}"] if earlier is not None else []
     first = arguments.seed if arguments.seed is not None else random.SystemRandom().randrange(1 << 30)
@@ -79,6 +82,10 @@ def main() -> int:
             break
         verdicts.append(repeating_late(seed, attempt) if arguments.repeat_late else attempt(seed))
     return worst(verdicts)
+
+
+def _earlier(name: str) -> servers.Product:
+    return servers.etcd() if name == "etcd" else release(name)
 
 
 def tell(record: Record) -> None:

@@ -307,6 +307,8 @@ async def chaos_cluster(
     directory = Path(tempfile.mkdtemp(prefix="quorate-chaos-"))
     network = Network(seed)
     knobs = _draw_knobs(seed)
+    if product is not None and product.is_etcd:
+        del knobs["workers"]  # no flag of etcd
     users = _draw_users(seed, directory)
     if users is not None:
         knobs["users"] = users.flags

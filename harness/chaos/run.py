@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import grpc
 
-from harness.chaos import backups
+from harness.chaos import backups, swaps
 from harness.chaos.calls import refusal
 from harness.chaos.clients.crowd import Crowd
 from harness.chaos.clients.watchers import joined
@@ -45,7 +45,7 @@ async def run(
     """Run a cluster under faults for some time and check it. Findings are in the record, and their files are kept.
 
     `only` limits the faults to those whose names contain one of these words. Members of an `earlier` version are
-    upgraded during the run.
+    upgraded during the run, and those of etcd are swapped.
     """
     async with chaos_cluster(seed, size, product=earlier, backups=None if earlier else backups.prepare) as cluster:
         clients = Clients.made(cluster, seconds)
@@ -63,6 +63,8 @@ async def run(
                 disturbing.cancel()
                 await _until_service_is_judged(cluster)
                 serving.cancel()
+            elif earlier.is_etcd:
+                await asyncio.gather(_break(cluster, seconds, faults, only), swaps.swap(cluster, seconds, faults))
             else:  # version 0.1.0 breaks the rule of service
                 await asyncio.gather(_break(cluster, seconds, faults, only), upgrade(cluster, earlier, seconds, faults))
             cluster.network.heal()
@@ -75,7 +77,7 @@ async def run(
                 task.cancel()
         if earlier is None:  # earlier versions have no continuous backup
             await backups.check(cluster, joined(clients.collectors)[0])
-        _judge_failures(cluster, clients)
+        _judge_failures(cluster, clients, swaps.ERRORS_OF_ETCD if earlier and earlier.is_etcd else ())
         record = Record.made(cluster, clients, faults, seconds, lasted)
         record.history.is_of_one_version = earlier is None
         for caller in clients.callers:
@@ -96,6 +98,8 @@ async def _without_excuse(cluster: ChaosCluster, work: Coroutine[Any, Any, None]
 
 async def _break(cluster: ChaosCluster, seconds: float, faults: Counter[str], only: Sequence[str]) -> None:
     wanted = [fault for fault in FAULTS.values() if not only or any(word in fault.name for word in only)]
+    if cluster.nodes[0].product.is_etcd:
+        wanted = list(filter(swaps.fits, wanted))
     possible = [fault for fault in wanted if not fault.need(cluster)]
     for fault in wanted:
         if fault not in possible:
@@ -254,9 +258,10 @@ TRACE: Final = "Traceback"
 TRACE_CHARACTERS: Final = 3000
 
 
-def _judge_failures(cluster: ChaosCluster, clients: Clients) -> None:
+def _judge_failures(cluster: ChaosCluster, clients: Clients, also_expected: tuple[str, ...]) -> None:
     for text, count in clients.crowd.unexpected.items():
-        cluster.finding(f"{count} times an answer that nobody expects: {text}")
+        if not text.startswith(also_expected):
+            cluster.finding(f"{count} times an answer that nobody expects: {text}")
     for node in cluster.nodes:
         for line in processes.unexplained_kills(node):
             cluster.finding(f"{node.name} killed a service that no fault had paused: {line}")

@@ -39,11 +39,12 @@ async def upgrade(cluster: ChaosCluster, earlier: Product, seconds: float, fault
     began = loop.time()
     for position, (number, is_new) in enumerate(steps, 1):
         await asyncio.sleep(began + position * seconds / (len(steps) + 1) - loop.time())
-        await _install(cluster, cluster.nodes[number], today if is_new else earlier, dice.random() < KILLED)
+        await install(cluster, cluster.nodes[number], today if is_new else earlier, dice.random() < KILLED)
         faults["upgrade" if is_new else "downgrade"] += 1
 
 
-async def _install(cluster: ChaosCluster, node: Member, product: Product, is_killed: bool) -> None:
+async def install(cluster: ChaosCluster, node: Member, product: Product, is_killed: bool) -> None:
+    """End the node, and start it as another product."""
     async with node.busy:
         cluster.note(f"{node.name} gets version {product.version}")
         await asyncio.to_thread(node.kill if is_killed else node.stop)
