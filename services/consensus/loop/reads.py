@@ -164,7 +164,7 @@ class DirectReads:
             self._pause -= 1
             return
         core, storage = self._core, self._storage
-        if not (is_open and storage.knows_direct_reads and self._is_alone):
+        if not (is_open and storage.opened and storage.knows_direct_reads and self._is_alone):
             return
         if core.role is Role.LEADER and not core.awaits_commit:
             given = (storage.peer_incarnation, core.term)

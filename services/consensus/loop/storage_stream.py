@@ -261,9 +261,10 @@ class StorageStream:
 
     def request_snapshot(self) -> bool:
         """Request a snapshot from storage; False if storage is not connected."""
-        if self.is_open:
+        is_connected = self.is_open and self.channel.opened  # not between the two greetings of a restarted storage
+        if is_connected:
             self.channel.send(Kind.SNAPSHOT_REQUEST)
-        return self.is_open
+        return is_connected
 
     def _reinstall(self, start: int) -> None:
         """Handle a log that no longer reaches back to storage's position.

@@ -54,6 +54,15 @@ def test_a_single_member_permits_direct_reads_once_storage_is_up_to_date() -> No
     assert not member.permits(applied_index=8)
 
 
+def test_a_permission_waits_until_the_channel_to_a_restarted_storage_is_open() -> None:
+    member = Member()
+    member.storage.opened = False
+    member.reads.tick(True)
+    member.storage.sent.clear()  # as a channel does when it opens
+    member.storage.opened = True
+    assert member.permits()
+
+
 def test_other_clusters_permit_no_direct_reads() -> None:
     for name, value in (
         ("role", Role.FOLLOWER),

@@ -111,6 +111,30 @@ def test_a_snapshot_requested_before_storage_connects_is_requested_again(
     run(scenario())
 
 
+@pytest.mark.parametrize("is_first_request", [True, False])
+def test_a_request_in_the_middle_of_a_restart_of_storage_is_not_lost(tmp_path, monkeypatch, is_first_request) -> None:
+    """The channel knows the new storage after its first greeting, and drops what is sent until the second."""
+
+    async def scenario() -> None:
+        async with member(tmp_path) as driver:
+            snapshots, channel = driver.snapshots, driver.stream.channel
+            received = []
+            monkeypatch.setattr(
+                channel, "send", lambda kind: received.append(channel.opened and channel.peer_incarnation)
+            )
+            driver.stream.is_open = channel.opened = True
+            channel.peer_incarnation = 7
+            if not is_first_request:
+                snapshots.send(5)
+            channel.opened, channel.peer_incarnation = False, 9
+            snapshots.send(5) if is_first_request else snapshots.tick(0.0)
+            channel.opened = True
+            snapshots.send(5)  # Raft's next attempt
+            assert 9 in received
+
+    run(scenario())
+
+
 def test_a_snapshot_older_than_the_members_log_is_not_sent_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
