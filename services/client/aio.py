@@ -119,7 +119,7 @@ class AsyncClient(AsyncRequests):
 
     async def restore(self, prefix: Key, revision: int, *, timeout_s: float | None = None) -> int:
         """Restore the keys below a prefix to their state at a revision, in one transaction. Returns the revision of the
-        change.
+        change. Keys that are or were on a lease, such as those of locks, stay as they are.
 
         CompactedError if the revision was compacted. A cluster accepts 128 changes at once, or the number in
         --max-txn-ops.

@@ -96,19 +96,21 @@ async def undo(client: AsyncRequests, key: Key) -> bytes | None:
 
 
 async def restore(client: AsyncRequests, prefix: Key, revision: int) -> int:
-    """Restore all keys below a prefix to their state at a revision, in one transaction. Returns its revision."""
+    """Restore all keys below a prefix to their state at a revision, in one transaction. Returns its revision.
+
+    A key that is or was on a lease stays as it is: without its lease, a lock's key would block the lock for good.
+    """
     key, range_end = prefix_range(as_bytes(prefix))
     while True:
-        then = {kv.key: kv for kv in (await client.get(key, range_end, revision=revision)).kvs}
+        earlier = await client.get(key, range_end, revision=revision)
         found = await client.get(key, range_end)
-        now = {kv.key: kv for kv in found.kvs}
+        leased = {kv.key for kv in (*earlier.kvs, *found.kvs) if kv.lease}
+        then, now = ({kv.key: kv.value for kv in each.kvs if kv.key not in leased} for each in (earlier, found))
         # A condition on a range does not notice deletions, so each existing key has a condition of its own as well.
         unchanged = [txn.mod_revision(key, range_end).less(found.header.revision + 1)]
-        unchanged += [txn.mod_revision(kv.key).equals(kv.mod_revision) for kv in found.kvs]
+        unchanged += [txn.mod_revision(kv.key).equals(kv.mod_revision) for kv in found.kvs if kv.key in now]
         writes = [txn.delete(name) for name in now if name not in then]
-        writes += [
-            txn.put(kv.key, kv.value) for kv in then.values() if kv.key not in now or now[kv.key].value != kv.value
-        ]
+        writes += [txn.put(name, value) for name, value in then.items() if now.get(name) != value]
         answer = await client.commit(Txn().when(*unchanged).then(*writes))
         if answer.succeeded:
             return answer.header.revision

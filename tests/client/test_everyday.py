@@ -116,6 +116,16 @@ def test_a_prefix_is_restored_as_a_whole(client: Client) -> None:
     assert client.values("conf/") == {"a": b"1", "b": b"1"}
 
 
+def test_a_restore_revives_no_released_lock_and_deletes_no_held_one(client: Client) -> None:
+    with client.lock("app/released", ttl_s=60):
+        good = client.put("app/config", "good").header.revision
+    client.put("app/config", "bad")
+    with client.lock("app/held", ttl_s=60) as hold:
+        client.restore("app/", good)
+        assert [kv.key for kv in client.get_prefix("app/").kvs] == [b"app/config", hold.key]
+    assert client.value("app/config") == b"good"
+
+
 @pytest.mark.parametrize("wrong", [None, 7, {"a": 1}])
 def test_values_other_than_text_or_bytes_are_rejected(client: Client, wrong: object) -> None:
     client.put("keep", "precious")
