@@ -1,1 +1,1 @@
-"""Files of keys and their import, for `quoratectl` and the routes below /v1 alike. No input or output of its own."""
+"""Files of keys, their import, and writes in bulk, for the commands and /v1 alike. No input or output of its own."""

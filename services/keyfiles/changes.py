@@ -15,10 +15,11 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple, Protocol
 
+from quorate.keyfiles import bulk
 from quorate.keyfiles.documents import BadFile
 from quorate.keyfiles.reading import Entry, KeyFile, shown
 from quorate.proto.kv_pb2 import KeyValue
-from quorate.proto.rpc_pb2 import Compare, RangeRequest, RequestOp, TxnRequest, TxnResponse
+from quorate.proto.rpc_pb2 import RangeRequest, RequestOp, TxnRequest, TxnResponse
 from quorate.wire.errors import COMPACTED, Code
 
 TXN_BYTES: Final = 512 * 1024  # a member accepts 1.5 MiB by default
@@ -214,16 +215,7 @@ def _listed(changes: Sequence[Change]) -> str:
 
 def batches(changes: Iterable[Change], ops_max: int) -> Iterator[list[Change]]:
     """Split changes into transactions. A change above the limit of bytes has one of its own."""
-    batch: list[Change] = []
-    room = TXN_BYTES
-    for change in changes:
-        if batch and (len(batch) == ops_max or room < change.size):
-            yield batch
-            batch, room = [], TXN_BYTES
-        batch.append(change)
-        room -= change.size
-    if batch:
-        yield batch
+    return bulk.batches(changes, lambda change: change.size, ops_max, TXN_BYTES)
 
 
 async def rehearse(keys: Keys, all_batches: Sequence[list[Change]], has_user: bool) -> None:
@@ -266,15 +258,10 @@ async def _stored(
 
 
 def _transaction(batch: list[Change], with_values: bool) -> TxnRequest:
-    request = TxnRequest()
-    for key, entry, mod_revision in batch:
-        request.compare.add(key=key, target=Compare.MOD, mod_revision=mod_revision)
-        operation = request.success.add()
-        if entry is None:
-            operation.request_delete_range.key = key
-        else:
-            operation.request_put.key, operation.request_put.value = key, entry.value if with_values else b""
-    return request
+    return bulk.guarded(
+        bulk.Write(key, None if entry is None else entry.value if with_values else b"", mod_revision)
+        for key, entry, mod_revision in batch
+    )
 
 
 @contextmanager

@@ -21,6 +21,7 @@ from quorate.client.watching import AsyncWatch
 from quorate.ctl.failures import Failure
 from quorate.ctl.importer import progress_mark
 from quorate.ctl.importer.progress_mark import Destination, Mark, Phase, Side
+from quorate.keyfiles import bulk
 from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proto.rpc_pb2 import RangeRequest, RequestOp
 
@@ -62,16 +63,7 @@ def differences(in_source: Iterable[KeyValue], in_destination: Iterable[KeyValue
 
 def slices(changes: Sequence[Change], operations_max: int) -> Iterator[list[Change]]:
     """Split changes to fit the transaction limits, with at least one change each."""
-    batch: list[Change] = []
-    size = 0
-    for change in changes:
-        if batch and (len(batch) == operations_max or size + change.size > BATCH_BYTES):
-            yield batch
-            batch, size = [], 0
-        batch.append(change)
-        size += change.size
-    if batch:
-        yield batch
+    return bulk.batches(changes, lambda change: change.size, operations_max, BATCH_BYTES)
 
 
 def next_page_keys(keys: int, page_bytes: int) -> int:

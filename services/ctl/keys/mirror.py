@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 from itertools import groupby
 from typing import Final
@@ -15,6 +15,7 @@ from quorate.ctl.failures import bad_arguments
 from quorate.ctl.flags import Switch, number, rev_and_at, text
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings, complete, sign_in
+from quorate.keyfiles import bulk
 from quorate.proto.kv_pb2 import Event, KeyValue
 from quorate.proto.rpc_pb2 import RequestOp
 
@@ -92,20 +93,6 @@ def make_mirror(
     complete(work())
 
 
-def _by_size(kvs: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
-    """Split pairs into requests that a member accepts. A pair above the limit forms a request of its own."""
-    piece: list[KeyValue] = []
-    piece_bytes = 0
-    for kv in kvs:
-        size = len(kv.key) + len(kv.value)
-        if piece and piece_bytes + size > TXN_BYTES:
-            yield piece
-            piece, piece_bytes = [], 0
-        piece.append(kv)
-        piece_bytes += size
-    yield piece
-
-
 class Mirror:
     """Copies one prefix from one cluster to another."""
 
@@ -137,7 +124,7 @@ class Mirror:
         while True:
             page = await self._source.get(key, range_end, limit=PAGE, revision=revision)
             revision = revision or page.header.revision
-            for kvs in _by_size(page.kvs):
+            for kvs in bulk.batches(page.kvs, KeyValue.ByteSize, self._ops_max, TXN_BYTES):
                 await self._write([put(self._moved(kv.key), kv.value) for kv in kvs])
             if not page.more:
                 return revision

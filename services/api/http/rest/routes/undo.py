@@ -19,6 +19,7 @@ from quorate.api.http.rest.problems import kind_of
 from quorate.api.http.rest.revisions import OR_TIME, Point, resolve_for_write
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, Store
+from quorate.keyfiles import bulk
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -108,7 +109,7 @@ async def undo(store: Reader, wanted: Undo) -> Undone:
         else:
             pending.append(each)
     undone.restored = len(pending)
-    batches = _batches(pending, store.services.txn_ops_max)
+    batches = list(bulk.batches(pending, _size, store.services.txn_ops_max, TXN_BYTES_MAX))
     if wanted.dry_run:
         await _preview(store, batches, since, undone)
         return undone
@@ -224,35 +225,23 @@ async def _read(store: Store, batch: Batch, revision: int, keys_only: bool = Fal
 async def _changed(store: Store, batch: Batch) -> list[bytes]:
     """The keys that are no longer as their difference left them."""
     pairs = zip(batch, await _read(store, batch, 0, keys_only=True), strict=True)
-    return [each.key for each, now in pairs if now.mod_revision != (0 if each.after.deleted else each.after.revision)]
+    return [each.key for each, now in pairs if now.mod_revision != _mod_revision(each)]
 
 
-def _batches(changes: Batch, size: int) -> list[Batch]:
-    batches: list[Batch] = []
-    room = 0
-    for each in changes:
-        cost = max(each.before.size, each.after.size) + 2 * len(each.key)  # the key is compared and written
-        if not batches or len(batches[-1]) >= size or room < cost:
-            batches.append([])
-            room = TXN_BYTES_MAX
-        batches[-1].append(each)
-        room -= cost
-    return batches
+def _size(change: explore.Difference) -> int:
+    return max(change.before.size, change.after.size) + 2 * len(change.key)  # the key is compared and written
+
+
+def _mod_revision(change: explore.Difference) -> int:
+    """The key's revision as the change left it."""
+    return 0 if change.after.deleted else change.after.revision
 
 
 def _restoring(batch: Batch, old: list[kv_pb2.KeyValue]) -> rpc.TxnRequest:
-    txn = rpc.TxnRequest()
-    for each, pair in zip(batch, old, strict=True):
-        if each.after.deleted:
-            txn.compare.add(key=each.key, target=rpc.Compare.VERSION, version=0)
-        else:
-            txn.compare.add(key=each.key, target=rpc.Compare.MOD, mod_revision=each.after.revision)
-        operation = txn.success.add()
-        if each.HasField("before"):
-            operation.request_put.key, operation.request_put.value = each.key, pair.value
-        else:
-            operation.request_delete_range.key = each.key
-    return txn
+    return bulk.guarded(
+        bulk.Write(each.key, pair.value if each.HasField("before") else None, _mod_revision(each))
+        for each, pair in zip(batch, old, strict=True)
+    )
 
 
 def _reversed(difference: explore.Difference) -> explore.Difference:
