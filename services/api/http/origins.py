@@ -28,13 +28,26 @@ READING: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 BROWSER: Final = b"Mozilla/"
 # Nobody can register names below these (RFC 6761, 6762, 8375; ICANN's .internal), or only Kubernetes assigns them.
 PRIVATE_SUFFIXES: Final = (".local", ".localhost", ".internal", ".home.arpa", ".test", ".svc", ".lan")
-FORWARDED: Final = frozenset({b"forwarded", b"via", b"x-forwarded-for", b"x-real-ip"})
+# Beginnings of the names of headers that proxies add.
+FORWARDED: Final = (
+    *(b"forwarded", b"x-forwarded-", b"x-original-forwarded-", b"x-envoy-"),
+    *(b"x-real-ip", b"x-client-ip", b"true-client-ip", b"cf-connecting-ip"),
+)
 
 
 def certified_name(scope: Scope) -> str:
-    """The user in the client's verified certificate. Empty for a forwarded request: a proxy does not lend its name."""
+    """The user in the client's verified certificate. Empty for a forwarded request: a proxy does not lend its name.
+
+    The v2 API follows etcd, where a proxy does.
+    """
     name: str = scope.get("state", {}).get("common_name", "")
-    return "" if name and any(header in FORWARDED for header, _ in scope["headers"]) else name
+    return "" if name and _is_forwarded(scope) and not scope["path"].lstrip("/").startswith("v2/") else name
+
+
+def _is_forwarded(scope: Scope) -> bool:
+    """nginx adds no header by default, but it forwards with HTTP/1.0, which browsers and libraries no longer use."""
+    headers = (name for name, _ in scope["headers"])
+    return scope["http_version"] == "1.0" or any(name == b"via" or name.startswith(FORWARDED) for name in headers)
 
 
 def _is_same_origin(headers: dict[bytes, str]) -> bool:

@@ -2,7 +2,10 @@
 
 import http.client
 import json
+import os
+import shutil
 import ssl
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -25,7 +28,9 @@ from harness.nodes.servers import Node
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
+from quorate.testing.ports import free_port
 from quorate.wire import errors
+from tests.cluster.nginx import NGINX
 
 TIMEOUT_S = 20.0
 ALICE = rpc_pb2.AuthUserAddRequest(name="alice", options={"no_password": True})  # type: ignore[arg-type]
@@ -41,7 +46,7 @@ class Door:
 
     def call(self, name: str, method: str, request: Message, *metadata: tuple[str, str]) -> bytes:
         """Make a call as the user named in a certificate. Raises grpc.RpcError."""
-        certificate, key = self._files(name)
+        certificate, key = self.files(name)
         credentials = grpc.ssl_channel_credentials(
             self.authority.ca_file.read_bytes(), Path(key).read_bytes(), Path(certificate).read_bytes()
         )
@@ -71,10 +76,10 @@ class Door:
 
     def context(self, name: str) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=str(self.authority.ca_file))
-        context.load_cert_chain(*self._files(name))
+        context.load_cert_chain(*self.files(name))
         return context
 
-    def _files(self, name: str) -> tuple[str, str]:
+    def files(self, name: str) -> tuple[str, str]:
         certificate, key, _ = self.authority.files(name, Subject(name), Purpose.CLIENT)
         return certificate, key
 
@@ -164,7 +169,34 @@ def test_a_certificate_identifies_its_user_below_v1(door):
         for path in ("/keys?prefix=a", "/history/a", "/tree", "/watch?wait=0"):
             assert alice.get(path).status_code == 200, path
         assert alice.get("/keys/a", headers={"Authorization": "nonsense.1"}).status_code == 401
-        assert alice.get("/keys/a", headers={"X-Forwarded-For": "10.0.0.1"}).status_code == 401
+
+
+@pytest.mark.parametrize("header", ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Proto", "X-Envoy-Internal"])
+def test_a_forwarded_request_does_not_run_as_the_user_of_the_certificate(door, header):
+    with door.browser("root") as root:
+        assert root.get("/keys", headers={header: "1"}).status_code == 401
+
+
+def test_nginx_with_its_default_settings_does_not_lend_its_user(door, tmp_path):
+    nginx = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin") or pytest.skip("apt-get install nginx")
+    cert, key, _ = door.authority.files("nginx", Subject("nginx", ("127.0.0.1",)), Purpose.SERVER)
+    as_root = "proxy_ssl_certificate {}; proxy_ssl_certificate_key {}; proxy_pass".format(*door.files("root"))
+    ports = {"port": free_port(), "member": door.node.client_port}
+    settings = NGINX.format(directory=tmp_path, cert=cert, key=key, http="https", grpc="grpcs", **ports)
+    (tmp_path / "settings").write_text(settings.replace("proxy_pass", as_root))
+    url = f"https://127.0.0.1:{ports['port']}"
+    with (
+        subprocess.Popen([nginx, "-c", tmp_path / "settings"]) as process,
+        httpx.Client(base_url=url, verify=door.authority.dialler(), timeout=TIMEOUT_S) as visitor,
+    ):
+        try:
+            wait_until((tmp_path / "nginx.pid").exists, "nginx listens")
+            assert visitor.get("/v1/keys").status_code == 401
+            token = visitor.post("/v1/session", json={"name": "root", "password": "secret"}).json()["token"]
+            assert visitor.get("/v1/keys", headers={"Authorization": token}).status_code == 200
+            assert visitor.get("/v2/keys", headers={"Sec-Fetch-Site": "cross-site"}).status_code == 403
+        finally:
+            process.terminate()
 
 
 def test_a_page_of_another_origin_cannot_use_the_certificate(door):
