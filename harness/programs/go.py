@@ -8,6 +8,7 @@ from typing import Final
 
 PROGRAMS: Final = Path(__file__).parents[2] / "tests" / "conformance" / "go"
 BUILT: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "quorate"
+VARIABLES: Final = {"CGO_ENABLED": "0", "GOWORK": "off"}
 BUILD_S: Final = 3000  # Kubernetes' libraries take this long on two busy cores
 
 
@@ -24,7 +25,7 @@ def build(module: str, package: str, program: Path) -> None:
 
 def run(module: str, *arguments: str) -> str:
     """The output of a Go command in the directory of the module. Raises CalledProcessError if it fails."""
-    environment = os.environ | {"CGO_ENABLED": "0", "GOWORK": "off"}
+    environment = os.environ | VARIABLES
     return subprocess.check_output(
         ["go", *arguments], cwd=PROGRAMS / module, env=environment, text=True, timeout=BUILD_S
     )

@@ -6,6 +6,7 @@ The OpenAPI document describes all three. Unknown paths and wrong methods get th
 import os
 import resource
 import sys
+from functools import cache
 from http import HTTPStatus
 from typing import Any
 
@@ -18,7 +19,7 @@ from starlette.exceptions import HTTPException
 
 from quorate.api.calls.node_view import NodeView
 from quorate.api.http import console
-from quorate.api.http.openapi import gateway_paths, probe_paths
+from quorate.api.http.openapi import document, probe_paths
 from quorate.api.http.rest import problems, routing
 from quorate.api.http.rest.routes import routers
 from quorate.api.http.rest.store import Services
@@ -49,8 +50,13 @@ def make_pages(services: Services, gateway: bool = True, with_profiles: bool = F
     pages.add_exception_handler(HTTPException, _as_go_does)
     for failure in (CallFailed, RequestValidationError):
         pages.add_exception_handler(failure, _as_a_problem)
-    document = _Document(pages, gateway)
-    pages.openapi = document.read  # type: ignore[method-assign]
+
+    @cache
+    def openapi() -> dict[str, Any]:
+        of_routes = get_openapi(title=pages.title, version=pages.version, routes=pages.routes, tags=routers.TAGS)
+        return document.complete(of_routes, node, gateway)
+
+    pages.openapi = openapi  # type: ignore[method-assign]
     return pages
 
 
@@ -70,64 +76,13 @@ async def _as_a_problem(request: Request, error: Exception) -> Response:
     return problems.answer(request, error)
 
 
-class _Document:
-    """The OpenAPI document, generated at the first request."""
-
-    def __init__(self, pages: FastAPI, gateway: bool) -> None:
-        self._pages = pages
-        self._gateway = gateway
-        self._made: dict[str, Any] | None = None
-
-    def read(self) -> dict[str, Any]:
-        if self._made is None:
-            self._made = self._make()
-        return self._made
-
-    def _make(self) -> dict[str, Any]:
-        pages = self._pages
-        document = get_openapi(
-            title=pages.title,
-            version=pages.version,
-            description=gateway_paths.INTRODUCTION if self._gateway else "",
-            routes=pages.routes,
-            tags=[*(gateway_paths.tags() if self._gateway else []), *TAGS],
-        )
-        _without_fastapis_words(document)
-        for path, item in document["paths"].items():
-            for operation in item.values() if path.startswith("/v1/") else ():
-                operation["security"] = gateway_paths.SECURITY
-        components = document.setdefault("components", {})
-        components["securitySchemes"] = {"token": {"type": "apiKey", "in": "header", "name": "Authorization"}}
-        document["paths"] |= probe_paths.paths(pages.state.services.node)
-        components["schemas"] |= probe_paths.SCHEMAS
-        if self._gateway:
-            document["paths"] = {**gateway_paths.paths(), **document["paths"]}
-            components["schemas"] = {**components.get("schemas", {}), **gateway_paths.schemas()}
-        return document
-
-
-def _without_fastapis_words(document: dict[str, Any]) -> None:
-    """Remove FastAPI's own error form from the document, as this server never sends it."""
-    for item in document["paths"].values():
-        for operation in item.values():
-            operation["responses"].pop("422", None)
-            if (good := operation["responses"].get("200", {})).get("description") == "Successful Response":
-                good["description"] = "Success."
-    for name in ("HTTPValidationError", "ValidationError"):
-        document["components"]["schemas"].pop(name, None)
-
-
-TAGS = [
-    *routers.TAGS,
-    {"name": probe_paths.TAG, "description": "Health, versions and figures of this member."},
-]
-
-
 def debug_router(node: NodeView) -> APIRouter:
     """/debug/vars: the variables that etcd publishes with Go's expvar, as far as they exist in this process."""
-    pages = APIRouter(tags=["Member"])
+    pages = APIRouter(tags=[probe_paths.TAG])
 
-    @pages.get("/debug/vars", summary="Command line, memory and Raft state of this member")
+    @pages.get(
+        "/debug/vars", operation_id="read_variables", summary="Command line, memory and Raft state of this member"
+    )
     async def variables() -> dict[str, object]:
         usage = resource.getrusage(resource.RUSAGE_SELF)
         return {

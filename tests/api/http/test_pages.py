@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
@@ -154,6 +155,17 @@ def test_every_reference_of_the_document_has_a_target(pages: Pages) -> None:
         for step in reference.removeprefix("#/").split("/"):
             target = target[step]
         assert isinstance(target, dict)
+
+
+def test_v1_comes_first_and_no_name_repeats(pages: Pages) -> None:
+    document = pages.get("/openapi.json").json()
+    tags = [tag["name"] for tag in document["tags"]]
+    assert ("/v1/keys", "Keys") == (next(iter(document["paths"])), tags[0])
+    titles = [schema.get("title", name) for name, schema in document["components"]["schemas"].items()]
+    for names in (tags, titles):
+        assert [name for name, count in Counter(names).items() if count > 1] == []
+    operations = [operation for item in document["paths"].values() for operation in item.values()]
+    assert set(tags) == {tag for operation in operations for tag in operation["tags"]}
 
 
 def test_everything_in_the_document_has_a_description(pages: Pages) -> None:

@@ -1,1 +1,1 @@
-"""The parts of the OpenAPI document for the paths that FastAPI does not serve."""
+"""The OpenAPI document, with its parts for the paths that FastAPI does not serve."""

@@ -17,8 +17,7 @@ DESCRIPTIONS: Final[dict[str, str]] = json.loads(
     resources.files("quorate.proto").joinpath("descriptions.json").read_text(encoding="utf-8")
 )
 INTRODUCTION: Final = """
-Every call of etcd's v3 API as a POST of JSON below `/v3/`, in the form of etcd's own gateway. Below
-`/v1/keys` keys and values are text. What follows is about `/v3/`.
+Below `/v3`, each call of etcd's v3 API is a POST of JSON, in the form of etcd's own gateway:
 
 * **Bytes are base64.** `"Zm9v"` is the key `foo`: `printf foo | base64`. Standard and URL-safe base64 are read, padding
   may be missing; answers are standard base64 with padding.
@@ -26,12 +25,14 @@ Every call of etcd's v3 API as a POST of JSON below `/v3/`, in the form of etcd'
 * Fields that are zero, empty or false are left out of answers.
 * A range is `key` and `range_end`; see `range_end` of a range request for prefixes.
 * Unknown fields are ignored. `/v3beta/` works in place of `/v3/`.
-* With authentication on, send (to `/v1/` too) the token of `/v3/auth/authenticate` as the `Authorization` header.
+* The token of `/v3/auth/authenticate` works like that of `/v1/session`.
 * `Grpc-Timeout: 5S` limits the time of a call (H, M, S, m, u, n), `Grpc-Metadata-<name>` sets gRPC metadata.
 """
 
 SECURITY: Final[list[Schema]] = [{}, {"token": []}]  # a token, if authentication is enabled
 
+# /v1 has a tag and models of these names. Generators name modules after tags, and classes after titles.
+_RENAMED: Final = {"Cluster": "ClusterV3", "Member": "MemberV3", "Permission": "PermissionV3"}
 _ERROR_REF: Final = {"$ref": "#/components/schemas/Error"}
 _ERROR: Final[Schema] = {
     "type": "object",
@@ -61,7 +62,7 @@ def tags() -> list[Schema]:
     services: dict[str, ServiceDescriptor] = {}
     for route in ROUTES.values():
         service = route.descriptor.containing_service
-        services[service.name] = service
+        services[_name(service)] = service
     return [{"name": name, "description": DESCRIPTIONS[service.full_name]} for name, service in services.items()]
 
 
@@ -79,12 +80,16 @@ def schemas() -> Schema:
     return found
 
 
+def _name(descriptor: Descriptor | ServiceDescriptor) -> str:
+    return _RENAMED.get(descriptor.name, descriptor.name)
+
+
 def _operation(route: Route) -> Schema:
     service = route.descriptor.containing_service
     alias = route.path.startswith("/v3/kv/lease/")
     summary = DESCRIPTIONS[route.descriptor.full_name]
     return {
-        "tags": [service.name],
+        "tags": [_name(service)],
         "operationId": f"{service.name}_{route.descriptor.name}" + ("_alias" if alias else ""),
         "summary": summary.split(". ")[0].rstrip("."),
         "description": "\n\n".join([summary, f"gRPC method `{route.method}`.", *_stream_notes(route)]),
@@ -142,7 +147,7 @@ def _reference(descriptor: Descriptor) -> Schema:
 
 
 def _message(descriptor: Descriptor) -> Schema:
-    schema: Schema = {"type": "object", "title": descriptor.name}
+    schema: Schema = {"type": "object", "title": _name(descriptor)}
     notes = [DESCRIPTIONS.get(descriptor.full_name, "")]
     for oneof in descriptor.oneofs:
         notes.append(f"At most one of {', '.join(field.name for field in oneof.fields)} is set.")

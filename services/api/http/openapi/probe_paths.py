@@ -10,6 +10,7 @@ from quorate.wire.versions import CLUSTER_VERSION, ETCD_VERSION, release
 Schema = dict[str, Any]
 
 TAG: Final = "Member"
+DESCRIPTION: Final = "Health, versions and figures of this member."
 _TEXT: Final = {"type": "string"}
 _TEXTS: Final = {"type": "array", "items": _TEXT}
 _VERSIONS: Final = {
@@ -36,7 +37,7 @@ def paths(node: NodeView) -> Schema:
     versions = {"application/json": {"schema": {"$ref": "#/components/schemas/Versions"}}}
     return {
         "/health": _get(
-            "health_health_get",
+            "read_health",
             "Whether this member serves clients",
             {
                 "200": _text('{"health":"true","reason":""}', "It does."),
@@ -48,12 +49,12 @@ def paths(node: NodeView) -> Schema:
         **_family("livez", "Whether this member is alive; 503 is a reason to restart it", checks.live),
         **_family("readyz", "Whether this member is ready to be sent requests", checks.ready),
         "/version": _get(
-            "versions_version_get",
+            "read_versions",
             "Versions of this member and its cluster",
             {"200": {"description": "Success.", "content": versions}},
         ),
         "/metrics": _get(
-            "figures_metrics_get",
+            "read_metrics",
             "Metrics of this member for Prometheus",
             {"200": _text("etcd_server_has_leader 1\n", "Success.")},
         ),
@@ -68,13 +69,12 @@ def _family(kind: str, summary: str, checks: Iterable[str]) -> Schema:
     }
     verbose = _query("verbose", _TEXT, "Show each check.")
     excluded = _query("exclude", _TEXTS, f"Checks to leave out: {names}.")
-    named = {"name": "check", "in": "path", "required": True, "schema": _TEXT, "description": f"One of {names}."}
+    check = {**_TEXT, "examples": ["serializable_read"]}
+    named = {"name": "check", "in": "path", "required": True, "schema": check, "description": f"One of {names}."}
     unknown = {"404": _text("404 page not found\n", "There is no check of that name.")}
     return {
-        f"/{kind}": _get(f"all_checks_{kind}_get", summary, answers, excluded, verbose),
-        f"/{kind}/{{check}}": _get(
-            f"one_check_{kind}__check__get", f"One check of /{kind}", answers | unknown, named, verbose
-        ),
+        f"/{kind}": _get(f"read_{kind}", summary, answers, excluded, verbose),
+        f"/{kind}/{{check}}": _get(f"read_{kind}_check", f"One check of /{kind}", answers | unknown, named, verbose),
     }
 
 

@@ -1,6 +1,7 @@
 """If-Match and If-None-Match, as RFC 9110 defines them in section 13.
 
 Conditions on dates do not apply: no resource here has a date of modification, so the RFC has them ignored.
+There is one addition: `If-Match: "0"` holds for an absent key.
 """
 
 import re
@@ -12,6 +13,7 @@ from quorate.api.http.asgi import Header
 from quorate.wire.errors import CallFailed, Code
 
 ANY: Final = frozenset({"*"})
+ABSENT: Final = frozenset({'"0"'})  # as If-Match: etcd compares the revision of an absent key as 0
 WEAK: Final = "W/"
 TAGS_MAX: Final = 64  # in one header: each may become a compare of a transaction, which allows 128
 _ELEMENT: Final = re.compile(r'[ \t,]*+((?:W/)?"[^\x00-\x20"\x7f]*"|[0-9]+)[ \t]*(?:,[ \t,]*|\Z)')

@@ -13,7 +13,9 @@ REVISION_MAX: Final = 2**38  # far beyond any store
 
 
 async def _key_in_query(
-    _text: Annotated[str, Query(alias="key", description="The key, if the path ends before it: `/?key=..`.")] = "",
+    _text: Annotated[
+        str | None, Query(alias="key", description="The key, if the path ends before it: `/?key=..`.")
+    ] = None,
 ) -> None:
     """Documents the parameter, whose name is taken in `key_of`."""
 
@@ -29,7 +31,7 @@ async def key_of(
     """
     raw: bytes = request.scope["raw_path"].partition(b"?")[0]
     in_path, in_query = unquote_to_bytes(raw.split(b"/", 3)[3]), query_bytes(request, "key")
-    if in_path and in_query is not None:
+    if in_path and in_query:  # clients generated from the document of 0.3.0 always send `key=`
         raise CallFailed.of(Code.INVALID_ARGUMENT, "key: the path names a key too; give only one of them")
     if found := in_path or in_query:
         return found
@@ -65,7 +67,8 @@ Delimiter = Annotated[str, Query(description="The end of a folder's name; empty:
 
 
 async def _required_prefix(
-    request: Request, _text: Annotated[str, Query(alias="prefix", min_length=1, description="Prefix of the keys.")]
+    request: Request,
+    _text: Annotated[str, Query(alias="prefix", min_length=1, description="Prefix of the keys.", examples=["app/"])],
 ) -> bytes:
     return query_bytes(request, "prefix") or b""
 

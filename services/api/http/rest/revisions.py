@@ -31,13 +31,14 @@ def _validator(least: int) -> Callable[[Any], int | str]:
     return validate
 
 
-def _schema(least: int) -> WithJsonSchema:
+def _schema(least: int, **more: Any) -> WithJsonSchema:
     return WithJsonSchema(
-        {"anyOf": [{"type": "integer", "minimum": least, "maximum": REVISION_MAX}, {"type": "string"}]}
+        {"anyOf": [{"type": "integer", "minimum": least, "maximum": REVISION_MAX}, {"type": "string"}], **more}
     )
 
 
-Point = Annotated[int | str, PlainValidator(_validator(1)), _schema(1)]  # a revision, or the text of a time
+# A revision, or the text of a time.
+Point = Annotated[int | str, PlainValidator(_validator(1)), _schema(1, examples=[2])]
 PointOrZero = Annotated[int | str, PlainValidator(_validator(0)), _schema(0)]
 
 

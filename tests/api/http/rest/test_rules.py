@@ -243,7 +243,7 @@ def test_conditions_follow_the_rfc(member, method, exists):
             member.root.delete("/v1/keys/rfc")
         if not exists and method != "PUT":
             wanted = 404
-        elif match is not None and not (exists and headers[match][0]):
+        elif match is not None and not (headers[match][0] if exists else match == '"0"'):
             wanted = 412
         elif exists and headers[none_match][1]:
             wanted = 304 if method == "GET" else 412

@@ -194,7 +194,9 @@ async def read_tree(
 @router.get("/search", summary="Find keys by words in their names or values", response_model_exclude_none=True)
 async def search(
     store: Reader,
-    q: Annotated[str, Query(min_length=1, max_length=1000, description="Words that must all occur.")],
+    q: Annotated[
+        str, Query(min_length=1, max_length=1000, description="Words that must all occur.", examples=["nginx"])
+    ],
     prefix: Prefix,
     where: Annotated[Literal["keys", "values"], Query(alias="in", description="Search in keys or in values.")] = "keys",
     limit: Annotated[int, Query(ge=1, le=1000, description="Maximum number of hits.")] = 100,

@@ -38,7 +38,10 @@ EXPANSION_MAX: Final = 4  # of the largest body; aliases of YAML repeat a value
 NAME_CHARACTERS_MAX: Final = 60
 UNKNOWN_OUTCOMES: Final = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 EXPORT: Final = {"schema": {"type": "object"}}
-TEXT: Final = {"schema": {"type": "string"}}
+FILE: Final = {
+    "text/plain": {"schema": {"type": "string"}, "example": '{"app/color": "blue"}'},
+    "application/octet-stream": {"schema": {"type": "string", "format": "binary"}},
+}
 
 router = api_router("Keys")
 
@@ -100,7 +103,7 @@ async def export_keys(
     dependencies=FILE_BODY,
     response_model_exclude_none=True,
     responses={409: {"model": models.Problem, "description": "A key is newer than the file or the dry run."}},
-    openapi_extra={"requestBody": {"required": True, "content": {"text/plain": TEXT}}},
+    openapi_extra={"requestBody": {"required": True, "content": FILE}},
 )
 async def import_keys(
     request: Request,

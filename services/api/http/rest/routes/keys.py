@@ -13,7 +13,7 @@ from fastapi import Query, Request
 from fastapi.responses import JSONResponse, Response
 
 from quorate.api.http.rest import deletion, json_text, models
-from quorate.api.http.rest.conditions import ANY, Conditions, revisions_of, tag_of
+from quorate.api.http.rest.conditions import ABSENT, ANY, Conditions, revisions_of, tag_of
 from quorate.api.http.rest.models import Deleted, Page, Pair, Stored, Who
 from quorate.api.http.rest.names import (
     Cursor,
@@ -84,7 +84,10 @@ async def list_keys(
     "/keys/{key:path}",
     summary="Read one key",
     responses={
-        200: {"model": Pair, "content": {"application/octet-stream": {}}},
+        200: {
+            "model": Pair,
+            "content": {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}},
+        },
         304: {"description": "If-None-Match names the key's ETag."},
         **_ABSENT,
         **_CONFLICT,
@@ -159,7 +162,7 @@ async def store_key(
     openapi_extra={
         "requestBody": {
             "description": "A merge patch (RFC 7396): fields to set, null for those to remove.",
-            "content": {"application/merge-patch+json": {"schema": {}, "example": {"replicas": 3}}},
+            "content": {"application/merge-patch+json": {"schema": {"type": "object"}, "example": {"replicas": 3}}},
         }
     },
 )
@@ -194,7 +197,9 @@ async def patch_key(request: Request, store: Writer, key: KeyOfPath, conditions:
     raise Problem(409, "contended", detail, Code.ABORTED)
 
 
-@router.delete("/keys/{key:path}", summary="Delete one key", responses={**_ABSENT, **_CONFLICT})
+@router.delete(
+    "/keys/{key:path}", summary="Delete one key", responses={200: {"model": Deleted}, **_ABSENT, **_CONFLICT}
+)
 async def delete_key(store: Writer, key: KeyOfPath, conditions: Conditional) -> Response:
     delete = rpc.DeleteRangeRequest(key=key)
     if conditions == Conditions():
@@ -231,11 +236,11 @@ async def _guarded(store: Store, key: bytes, conditions: Conditions, operation: 
         return rpc.Compare(key=key, target=rpc.Compare.MOD, result=result, mod_revision=revision)  # 0 if it is absent
 
     compares = [compare(rpc.Compare.NOT_EQUAL, each) for each in revisions_of(conditions.none_match or ())]
-    if conditions.none_match == ANY:
+    if conditions.none_match == ANY or conditions.match == ABSENT:
         compares.append(compare(rpc.Compare.EQUAL, 0))
     if conditions.match == ANY:
         compares.append(compare(rpc.Compare.GREATER, 0))
-    elif conditions.match is not None:
+    elif conditions.match and conditions.match != ABSENT:
         revisions = revisions_of(conditions.match)
         if len(revisions) > 1:  # a transaction has no "or"
             revisions = [kv.mod_revision for kv in (await store.range(read)).kvs if kv.mod_revision in revisions]

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 
 from fastapi import Header, Query, Request
 from fastapi.responses import Response, StreamingResponse
+from pydantic import Field
 
 from quorate.api.http.rest import models
 from quorate.api.http.rest.budget import json_bytes
@@ -33,6 +34,7 @@ PAGE: Final = 500
 RANGES_MAX: Final = 64  # separate ranges that one request follows, each with its own watcher
 SSE: Final = "text/event-stream"
 LINES: Final = "application/x-ndjson"
+TEXT: Final = {"schema": {"type": "string"}}
 
 router = api_router("Keys")
 
@@ -40,12 +42,31 @@ Event = dict[str, Any]
 HELLO: Final[Event] = {"type": "hello"}
 
 
+class Change(models.Named):
+    """A change of a key. Only the document uses this model: an `Event` is cheaper to make."""
+
+    type: str = Field(description="`put` or `delete`.", examples=["put"])
+    revision: int = Field(description="Revision of the change.")
+    value: str | None = Field(default=None, description="The new value, unless values=false.")
+    value_base64: str | None = Field(default=None, description=models.VALUE_BASE64)
+    size: int | None = Field(default=None, description="Bytes of the value.")
+    version: int | None = Field(default=None, description="Changes since the key was created.")
+    create_revision: int | None = Field(default=None, description="Revision at which the key was created.")
+    lease: str | None = Field(default=None, description="Lease that the key is attached to, hexadecimal.")
+    before: dict[str, Any] | None = Field(default=None, description="With previous: `mod_revision`, `size` and value.")
+    initial: bool | None = Field(default=None, description="Whether the key existed before the watch began.")
+    end: bool | None = Field(default=None, description="Whether this is the last change of its revision.")
+    time: str | None = Field(default=None, description=models.TIME)
+    user: str | None = Field(default=None, description=models.USER)
+    cause: str | None = Field(default=None, description=models.CAUSE)
+
+
 class Changes(Model):
     """The answer for `application/json`."""
 
-    revision: int
-    events: list[Any]
-    partial: bool | None = None
+    revision: int = Field(description="`since` of the next request.")
+    events: list[Change] = Field(description="The changes, oldest first; none if `wait` has passed.")
+    partial: bool | None = Field(default=None, description=models.PARTIAL)
 
 
 @router.get(
@@ -54,6 +75,7 @@ class Changes(Model):
     response_class=Response,
     responses={
         200: {
+            "model": Changes,
             "description": "Changes. `Accept` chooses the form; `application/json` answers after the first changes.",
             "content": {
                 "application/json": {
@@ -62,8 +84,11 @@ class Changes(Model):
                         "events": [{"type": "put", "revision": 8, "key": "a", "value": "1", "end": True}],
                     }
                 },
-                SSE: {"example": 'id: 8\ndata: {"type":"put","revision":8,"key":"a","value":"1","end":true}\n\n'},
-                LINES: {"example": '{"type":"put","revision":8,"key":"a","value":"1","end":true}\n'},
+                SSE: {
+                    **TEXT,
+                    "example": 'id: 8\ndata: {"type":"put","revision":8,"key":"a","value":"1","end":true}\n\n',
+                },
+                LINES: {**TEXT, "example": '{"type":"put","revision":8,"key":"a","value":"1","end":true}\n'},
             },
         },
         410: {"model": models.Problem, "description": "Changes since that revision were compacted: read anew."},
@@ -73,7 +98,7 @@ async def watch(
     request: Request,
     store: Reader,
     prefix: Prefix,
-    key: Annotated[str, Query(description="Only this key.")] = "",
+    key: Annotated[str | None, Query(description="Only this key.")] = None,
     since: Annotated[
         PointOrZero | None, Query(description=f"Send changes after this revision. Default: from now on. {OR_TIME}")
     ] = None,
@@ -100,7 +125,7 @@ async def watch(
     if since is not None:
         since = await resolve(store, "since", since)
     only = query_bytes(request, "key")
-    if only == b"":
+    if only == b"" and query_bytes(request, "prefix") is None:  # clients generated up to 0.3.0 always send both
         raise CallFailed.of(Code.INVALID_ARGUMENT, "key is empty: name a key, or leave it out to follow all keys")
     whole = (only, b"") if only else (prefix or b"\0", prefix_end(prefix))
     ranges = await _readable(store, whole, since)
@@ -113,7 +138,9 @@ async def watch(
     if LINES in accept:
         return await _streamed(following, since, initial, LINES, _line)
     events, revision = await following.once(since, initial, wait)
-    answer = await paced_json(Changes(revision=revision, events=events, **following.marks), store.budget)
+    answer = await paced_json(
+        Changes.model_construct(revision=revision, events=events, partial=following.marks.get("partial")), store.budget
+    )
     answer.headers["Cache-Control"] = "no-store"
     return answer
 
