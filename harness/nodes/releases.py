@@ -21,12 +21,17 @@ PLACE: Final = ROOT / "build" / "releases"
 
 
 def release(version: str) -> Product:
-    """A release, or any commit. Its files stay in `build/releases`. NotInstalledError if this clone lacks it."""
+    """A release, or any commit. NotInstalledError if this clone lacks it."""
+    return replace(servers.quorate(files(version)), version=version)
+
+
+def files(version: str) -> Path:
+    """The checkout of a release or commit, which stays in `build/releases`."""
     commit = COMMITS.get(version, version)
     directory = PLACE / commit
     if not directory.exists():
         _unpack(commit, directory)
-    return replace(servers.quorate(directory), version=version)
+    return directory
 
 
 def states(product: Product, database: Path, cluster_version: str, payloads: list[bytes]) -> list[str]:
@@ -48,8 +53,8 @@ def _unpack(commit: str, directory: Path) -> None:
         raise NotInstalledError(f"commit {commit} is needed: clone the repository with its history")
     PLACE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=PLACE) as place:
-        files = Path(place) / "files"
-        files.mkdir()
-        subprocess.run(["tar", "-x", "-C", str(files)], input=packed.stdout, check=True)
+        unpacked = Path(place) / "files"
+        unpacked.mkdir()
+        subprocess.run(["tar", "-x", "-C", str(unpacked)], input=packed.stdout, check=True)
         with suppress(OSError):  # another process was faster
-            files.rename(directory)
+            unpacked.rename(directory)
