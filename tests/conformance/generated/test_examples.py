@@ -21,6 +21,7 @@ def test_examples_and_defaults_are_accepted(quorate_node):
         operations = [each for path, item in paths.items() if not path.startswith("/v3/") for each in item.values()]
         assert len(operations) > 60
         for operation in (each for each in operations if each["operationId"] != NOT_SENT):
+            http.put("/v1/keys/greeting", content="{}").raise_for_status()  # a value that PATCH can change
             _, *words, url = shlex.split(operation["description"].splitlines()[-1])
             options = dict(zip(words[::2], words[1::2], strict=True))
             defaults = {
