@@ -16,6 +16,7 @@ from typing import Any, Final
 import httpx
 import pytest
 
+from harness.deadlines import wait_until
 from harness.nodes import releases, servers
 from harness.nodes.cluster import product_cluster
 
@@ -77,14 +78,18 @@ REQUESTS: Final = (  # in order: method and target, body, headers
     ("POST /v3/kv/put", '{"key": "YQ=="}'),
     ("POST /v3/kv/put", "{}"),
     ("POST /v3/lease/revoke", '{"ID": 7}'),
-    ("GET /health",),
-    ("GET /readyz",),
+    ("GET /version",),
     ("POST /v3/auth/user/add", '{"name": "root", "password": "secret"}'),
     ("POST /v3/auth/user/grant", '{"user": "root", "role": "root"}'),
     ("POST /v3/auth/enable", "{}"),
     ("POST /v3/kv/range", '{"key": "YQ=="}'),
     ("GET /v1/keys/b",),
     ("GET /v1/keys/b", "", "Authorization: nonsense.1"),
+)
+OF_EACH_PROCESS: Final = (
+    "etcd_server_has_leader",
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "quorate_watch_groups",
 )
 UNKNOWN: Final = ("404 page not found\n", "Method Not Allowed\n")  # a route of a later release
 
@@ -129,8 +134,7 @@ def observed(version: str) -> Observed:
     ):
         surface, statuses = commands_and_library(cluster.nodes[0])
         surface |= routes(http.get("/openapi.json").json())
-        metrics = re.findall(r"^# TYPE (.*)$", http.get("/metrics").text, re.MULTILINE)
-        surface["/metrics"] = {"offers": metrics, "requires": []}
+        surface["/metrics"] = {"offers": metrics(http), "requires": []}
         return Observed(surface, statuses | dict(http_statuses(http)))
 
 
@@ -144,6 +148,18 @@ def commands_and_library(node: servers.Node) -> tuple[Surface, dict[str, int]]:
     statuses = dict(zip(COMMAND_LINES, found["statuses"], strict=True))
     known = {line: status for line, status in statuses.items() if is_command(line, found["surface"])}
     return found["surface"], known
+
+
+def metrics(http: httpx.Client) -> list[str]:
+    """Names with their types. A page lacks the metrics of a process that answers late, so several pages count."""
+    found: set[str] = set()
+
+    def is_complete() -> bool:
+        found.update(re.findall(r"^# TYPE (.*)$", http.get("/metrics").text, re.MULTILINE))
+        return found.issuperset(f"{name} gauge" for name in OF_EACH_PROCESS)
+
+    wait_until(is_complete, "consensus, storage and watch have reported their metrics", 120)
+    return sorted(found)
 
 
 def is_command(line: str, surface: Surface) -> bool:
