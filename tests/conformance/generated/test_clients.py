@@ -114,6 +114,7 @@ def test_typescript(folder: Path, login: tuple[str, str]) -> None:
     assert expected("typescript") == outcome(run(folder, "node", "scenario.mjs", *login))
 
 
+@pytest.mark.clients  # compiling the generator takes most of a minute
 def test_go(folder: Path, login: tuple[str, str]) -> None:
     if not go.is_installed():
         pytest.skip("needs Go")
