@@ -114,7 +114,6 @@ def test_typescript(folder: Path, login: tuple[str, str]) -> None:
     assert expected("typescript") == outcome(run(folder, "node", "scenario.mjs", *login))
 
 
-@pytest.mark.clients  # compiling the generator takes most of a minute
 def test_go(folder: Path, login: tuple[str, str]) -> None:
     if not go.is_installed():
         pytest.skip("needs Go")
