@@ -113,7 +113,10 @@ class AsyncClient(AsyncRequests):
             return await past.history(self, key, limit)
 
     async def undo(self, key: Key, *, timeout_s: float | None = None) -> bytes | None:
-        """Restore the value that a key had before its last change. Returns that value, None if the key was absent."""
+        """Restore the value that a key had before its last change. Returns that value, None if the key was absent.
+
+        A deleted key returns on its lease. If that has ended, the call fails with "requested lease not found".
+        """
         async with self._within(timeout_s):
             return await past.undo(self, key)
 

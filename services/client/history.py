@@ -90,7 +90,11 @@ async def undo(client: AsyncRequests, key: Key) -> bytes | None:
         seen = found.kvs[0].mod_revision if found.kvs else 0
         if seen != (versions[-1].revision if versions[-1].value is not None else 0):
             continue
-        write = txn.delete(key) if before is None else txn.put(key, before, found.kvs[0].lease if found.kvs else 0)
+        if before is None:
+            write = txn.delete(key)
+        else:  # without its lease, the key of a released lock would block the lock for good
+            last = found.kvs or (await client.get(key, revision=versions[-1].revision - 1)).kvs
+            write = txn.put(key, before, last[0].lease)
         if (await client.commit(Txn().when(txn.mod_revision(key).equals(seen)).then(write))).succeeded:
             return before
 

@@ -10,7 +10,17 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.nodes.servers import Cluster
-from quorate.client import Client, ClosedError, CompactedError, EndpointError, LateError, OutcomeUnknownError, Txn, txn
+from quorate.client import (
+    Client,
+    ClosedError,
+    CompactedError,
+    EndpointError,
+    EtcdError,
+    LateError,
+    OutcomeUnknownError,
+    Txn,
+    txn,
+)
 
 
 def test_a_value_is_bytes_or_the_default(client: Client) -> None:
@@ -93,6 +103,16 @@ def test_history_lists_every_version_and_undo_reverts_the_last(client: Client) -
     assert client.value("past") == b"2"
     assert [each.value for each in client.history("past", limit=2)] == [None, b"2"]
     assert client.history("never was") == []
+
+
+def test_undo_revives_a_key_only_on_its_lease(client: Client) -> None:
+    with client.lease(600) as lease:
+        client.put("leased", "1", lease=lease)
+        client.delete("leased")
+        client.undo("leased")
+        assert client.get("leased").kvs[0].lease == lease.lease_id
+    with pytest.raises(EtcdError, match="requested lease not found"):
+        client.undo("leased")
 
 
 def test_history_begins_at_the_compaction(client: Client) -> None:

@@ -298,7 +298,10 @@ class Calls:
         return self._portal.run(self._client.history(key, limit=limit, timeout_s=timeout_s))
 
     def undo(self, key: Key, *, timeout_s: float | None = None) -> bytes | None:
-        """Restore the value that a key had before its last change. Returns that value, None if the key was absent."""
+        """Restore the value that a key had before its last change. Returns that value, None if the key was absent.
+
+        A deleted key returns on its lease. If that has ended, the call fails with "requested lease not found".
+        """
         return self._portal.run(self._client.undo(key, timeout_s=timeout_s))
 
     def restore(self, prefix: Key, revision: int, *, timeout_s: float | None = None) -> int:
