@@ -1,7 +1,8 @@
 """Find the founding members of the cluster, add them to the settings as --initial-cluster, and start the supervisor.
 
 A member that already has a log restarts from it and skips the discovery. With --join the members are those of a
-running cluster (`joining`). With --restore-from-backup the member may get its data here (`restoring`).
+running cluster (`joining`). With --restore-from-backup the member may get its data here (`restoring`). With --roster
+it decides among all of these at each start (`roster`).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from quorate.consensus.log.segments import segment_paths
 from quorate.consensus.members.membership import derive_member_id
 from quorate.discovery import joining, promotion, records, registry, v2, v3
 from quorate.discovery.registry import DiscoveryFailed, Registry
+from quorate.discovery.roster import start
 from quorate.node import launch, logs
 from quorate.node.launcher import run_directory
 from quorate.node.places import CONFIG_VARIABLE, RUN_LOCK_VARIABLE
@@ -46,24 +48,26 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, stopped)
     accept_signals()
-    if config.join or not segment_paths(config.wal_path):
+    if config.roster or config.join or not segment_paths(config.wal_path):
         try:
             settings = first_settings(config)
         except (DiscoveryFailed, OSError) as error:
             sentence = str(error)
-            step = "joining" if config.join else "discovery" if config.has_discovery else "the restore"
+            step = "joining" if config.join else "discovery" if config.has_discovery or config.roster else "the restore"
             log.fatal(f"{step} failed", error=sentence)
             sys.stderr.write(f"quorate: {sentence}\n")
             leave()
             sys.exit(launch.EXIT_ERROR)
         configuration.render(replace(config, **settings), path)
-    if config.join and joining.mark_of(config).exists():
+    if (config.join or config.roster) and joining.mark_of(config).exists():
         promotion.start()
     launch.exec_supervisor(dict(os.environ))
 
 
 def first_settings(config: Config) -> dict[str, Any]:
     """The settings to change before the services start. DiscoveryFailed."""
+    if config.roster:
+        return start.settings(config)
     settings = {} if config.join else found(config)
     if config.restore_from_backup and not segment_paths(config.wal_path):
         from quorate.discovery import restoring  # storage is slow to import

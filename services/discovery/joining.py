@@ -26,6 +26,7 @@ from quorate.consensus.start.member_list import FetchMembers, fetch_members
 from quorate.discovery import v3
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import logs
+from quorate.node.settings import passwords
 from quorate.node.settings.config import DEFAULT_PEER_URL, Config
 from quorate.node.tls import contexts, policy
 from quorate.proto import rpc_pb2 as rpc
@@ -92,9 +93,13 @@ def _has_lost_membership(config: Config) -> bool:
 
 
 def connect(config: Config, endpoints: Sequence[str]) -> Connection:
-    """A connection with the --discovery-* settings. For https, the member's own files are the default."""
+    """A connection with the --discovery-* settings. For https, the member's own files are the default, and the default
+    user is root with --root-password-file. Raises DiscoveryFailed.
+    """
     config = replace(config, discovery_endpoints=list(endpoints))
-    if any(url.startswith("https://") for url in config.join):
+    if config.root_password_file and not config.discovery_user:
+        config = replace(config, discovery_user="root", discovery_password=root_password(config))
+    if any(url.startswith("https://") for url in (*config.join, *endpoints)):
         pairs = (  # a server's certificate is often not valid for clients; a peer's always is
             (config.discovery_cert, config.discovery_key),
             (config.client_cert_file, config.client_key_file),
@@ -105,6 +110,14 @@ def connect(config: Config, endpoints: Sequence[str]) -> Connection:
         authority = config.discovery_cacert or config.trusted_ca_file
         config = replace(config, discovery_cacert=authority, discovery_cert=cert, discovery_key=key)
     return v3.client(config).connection
+
+
+def root_password(config: Config) -> str:
+    """The present content of --root-password-file. Raises DiscoveryFailed."""
+    try:
+        return passwords.of_root(config.root_password_file)
+    except ValueError as error:
+        raise DiscoveryFailed(str(error)) from None
 
 
 async def enter(config: Config, connection: Connection, answers: Answers) -> Sequence[rpc.Member]:

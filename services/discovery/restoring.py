@@ -37,10 +37,10 @@ from quorate.client.errors import EtcdError
 from quorate.consensus.members.membership import Member, Meta
 from quorate.consensus.start import new_cluster
 from quorate.discovery import joining
+from quorate.discovery.reasons import Reasons
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.discovery.waiting import WaitingPort
 from quorate.node import logs
-from quorate.node.problem_log import ProblemLog
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.node.tls.failures import explain
@@ -91,11 +91,20 @@ def settings(config: Config) -> dict[str, Any]:
         with suppress(OSError, DamagedDatabase, sqlite3.DatabaseError):
             directory.clear_draft(config)
         raise DiscoveryFailed(f"--restore-from-backup: {error}") from error
-    time_ms, revision, piece, doubt = start.restoration.reached
+    log_restored(start.restoration)
+    return {}
+
+
+def log_restored(restoration: Restoration) -> None:
+    time_ms, revision, piece, doubt = restoration.reached
     log.warn("restored the backup", piece=piece, revision=revision, last_change=time_text(time_ms), bump=BUMP)
     if doubt:
         log.warn("leases, users and the v2 API are older than the keys", time=time_text(doubt[0]))
-    return {}
+
+
+def quiet_s(config: Config) -> float:
+    """The time in which the backup must not grow before it is restored."""
+    return min(QUIET_S_MAX, (IDLE_INTERVALS + 1) * config.backup_interval / 1000)
 
 
 def find(archive: Archive, config: Config, cluster_id: int) -> Found:
@@ -135,8 +144,8 @@ class _Start:
         self._archive = Archive.of(config)
         self._port = WaitingPort(config, self.own[0])
         self._port.offers |= dict.fromkeys(relatives.urls_of(self._founders), "")
-        self._waits = ProblemLog(log, "")
-        self._reason = ""
+        waits = Reasons(log, "waiting before the restore; if members are lost for good, use `quorateutl restore`")
+        self._note = waits.note
         self._search: Future[Found] | None = None
         self._searched_at = self._found_at = -inf  # of the last search that ended, and of the first with its result
         self._began_at = -inf  # of the newest search
@@ -192,12 +201,12 @@ class _Start:
 
     def _advance(self, found: Found) -> None:
         """Take the next step of a member whose peers all lack data."""
-        quiet_s = min(QUIET_S_MAX, (IDLE_INTERVALS + 1) * self._config.backup_interval / 1000)
+        unchanged_s = quiet_s(self._config)
         if not found.is_founder:
             self._port.offer = JOINS
             self._note("this member joined the backup's cluster later, and its founders have to restore it")
-        elif found.piece != NOTHING and self._searched_at - self._found_at < quiet_s:
-            self._note(f"the backup has to stay unchanged for {quiet_s:g} s, or a member with data still writes it")
+        elif found.piece != NOTHING and self._searched_at - self._found_at < unchanged_s:
+            self._note(f"the backup has to stay unchanged for {unchanged_s:g} s, or a member with data still writes it")
         elif self._port.offer != self._offer(found):
             self._prepare(found)
         else:
@@ -228,12 +237,6 @@ class _Start:
                 return
             self.restoration = restoration
         self._port.offer = self._offer(found)
-
-    def _note(self, reason: str) -> None:
-        if reason != self._reason:
-            self._reason, self._waits.is_active = reason, False
-        cure = "if members are lost for good, use `quorateutl restore`"
-        self._waits.report(system.clock.monotonic(), f"waiting before the restore; {cure}", reason=reason)
 
 
 def _beginning(config: Config) -> Meta | None:

@@ -150,7 +150,7 @@ def _start_supervisor(config: Config, lock: int) -> NoReturn:
     }
     if not has_temporary_directory():  # SQLite needs one to sort and rebuild
         environment["TMPDIR"] = config.run_dir
-    if config.join or config.has_discovery or config.restore_from_backup:
+    if config.roster or config.join or config.has_discovery or config.restore_from_backup:
         succession.exec_python(succession.python("quorate.discovery"), environment)
     exec_supervisor(environment)
 

@@ -39,6 +39,7 @@ from quorate.node.places import (
     LEDGER_FILE,
     RUN_DIR_VARIABLE,
     RUN_LOCK_VARIABLE,
+    STEWARDS_VARIABLE,
     SUPERVISOR_PID_VARIABLE,
 )
 from quorate.node.process import board
@@ -246,6 +247,8 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         os.environ[RUN_DIR_VARIABLE] = f"/proc/self/fd/{directory}"
     (run_path / LEDGER_FILE).unlink(missing_ok=True)  # it refers to the starts on the last board
     os.environ[BACKUPS_VARIABLE] = "1" if getattr(config, "backup_to", "") else "0"  # absent from older settings
+    has_steward = getattr(config, "roster", None) or getattr(config, "root_password_file", "")
+    os.environ[STEWARDS_VARIABLE] = "1" if has_steward else "0"
     options = ServerOptions()
     options.realize(["-n", "-s", "-c", sys.argv[1]], doc=__doc__)
     options.first = True

@@ -18,7 +18,7 @@ from quorate.node import listen_sockets, logs
 from quorate.node.disk.space import is_full
 from quorate.node.launcher import etcd_data, ownership, run_directory
 from quorate.node.process.lifecycle import OperatorError
-from quorate.node.settings import advice, flags
+from quorate.node.settings import advice, flags, passwords
 from quorate.node.settings.config import Config, run_name
 
 CERTIFICATE_FLAGS: Final = (
@@ -132,11 +132,16 @@ def check_ports(config: Config) -> None:
 
 
 def check_extras(config: Config) -> None:
-    """Check that the packages of optional features are installed."""
+    """Check that the packages and the files of optional features are there."""
     if config.enable_distributed_tracing and not all(map(_is_installed, TRACING.values())):
         raise OperatorError(f"--enable-distributed-tracing needs further packages: pip install {' '.join(TRACING)}")
     if config.backup_to:
         _check_backup(config)
+    if config.root_password_file:
+        try:
+            passwords.of_root(config.root_password_file)
+        except ValueError as error:
+            raise OperatorError(str(error)) from None
 
 
 def _check_backup(config: Config) -> None:

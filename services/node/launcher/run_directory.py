@@ -24,7 +24,7 @@ _DERIVED: Final = re.compile(rf"quorate-\d+-[0-9a-f]{{12}}|{re.escape(RUN_NAME)}
 _PARTS: Final = "watch|storage|consensus|api|backup"
 _OURS: Final = re.compile(
     r"fatal|(notify|calls|member|backup)\.sock|counters\.json|(config|backup)\.(json|draft)|backup\.seen"
-    r"|supervisor\.sock(\.\d+)?|supervisord\.(pid|log(\.\d+)?)"
+    r"|settled|steward\.log(\.\d+)?|supervisor\.sock(\.\d+)?|supervisord\.(pid|log(\.\d+)?)"
     rf"|({_PARTS})\.\d+\.(sock|lane|profile)|({_PARTS})(-\d+)?\.log(\.\d+)?|b\d+\.\d+"
 )
 

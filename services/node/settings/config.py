@@ -292,6 +292,9 @@ class Quorate:
     console: str = flag("on", "What browsers may do at /console/: 'on', 'read-only', or 'off' for no console.")
     join: Words = flag([], "Client URLs of a running cluster; a member without data adds itself to it.")
     replace: str = flag("", "Name or id of a lost member, which --join removes first.")
+    roster: Words = flag([], "Peer URLs that members may have, or one with {n}; they found, join and leave alone.")
+    roster_size: str = flag("", "File with the wanted number of members, or URL of a StatefulSet's scale.")
+    root_password_file: str = flag("", "File with root's password; authentication is turned on with it.")
     backup_to: str = flag("", "Directory or s3://bucket/prefix that gets full backups and all changes between them.")
     backup_key_file: str = flag("", "File of age-keygen; the backup is encrypted with its first key.")
     backup_interval: Duration = flag(2000, "Time between two shipments of changes; a longer one saves requests.")
@@ -300,6 +303,7 @@ class Quorate:
     backup_keep: Annotated[int, Bounds(1)] = flag(2, "Full backups that are kept whatever their age.")
     backup_verify_interval: Duration = flag(86_400_000, "Time between two trial restores of the backup; 0: never.")
     restore_from_backup: bool = flag(False, "Restore the newest state from --backup-to if no member has data.")
+    restore_at: str = flag("", "Time that --restore-from-backup restores instead of the newest state; needs --roster.")
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -89,7 +89,8 @@ def _add_beside_file(settings: Settings, path: str, line: CommandLine, environme
 
     Raises Invalid if the file has another value for one of them.
     """
-    is_joining = settings.values.get("join") or _only(OWN, line, environment).values.get("join")
+    own = _only(OWN, line, environment).values
+    is_joining = any(settings.values.get(name) or own.get(name) for name in ("join", "roster", "root_password_file"))
     wanted = OWN | OF_JOINING if is_joining else OWN
     beside = _only(wanted, line, environment)
     for attribute, value in beside.values.items():

@@ -12,7 +12,7 @@ from typing import Final
 
 from quorate.node.listen_sockets import EVERYWHERE
 from quorate.node.logs import LEVELS, STREAMS
-from quorate.node.settings import features, flags
+from quorate.node.settings import features, flags, roster
 from quorate.node.settings.config import CIPHER_SUITES, Config
 from quorate.node.settings.features import FEATURE_GATES, feature_states
 from quorate.node.settings.go_values import duration_ns, duration_text
@@ -353,6 +353,11 @@ def _backup(config: Config) -> None:
             raise Invalid(f"--{flags.NAMES[name]} cannot be negative")
 
 
+def _roster(config: Config) -> None:
+    if sentence := roster.mistake(config):
+        raise Invalid(sentence)
+
+
 CHECKS: Final[tuple[Callable[[Config], None], ...]] = (
     _logging,
     _binding,
@@ -369,6 +374,7 @@ CHECKS: Final[tuple[Callable[[Config], None], ...]] = (
     _words,
     _browsers,
     _backup,
+    _roster,
 )
 
 

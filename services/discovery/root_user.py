@@ -1,0 +1,56 @@
+"""`--root-password-file`: turns authentication on, through the public calls.
+
+Several members may do so at once, and each may be killed between two calls. So every call can be repeated. While
+authentication is on, nothing is changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from typing import Final
+
+from quorate.client import methods
+from quorate.client.connection import Connection
+from quorate.client.errors import EtcdError
+from quorate.discovery import joining
+from quorate.node import logs
+from quorate.node.settings.config import Config
+from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import errors
+
+log = logs.named("auth")
+
+ROOT: Final = "root"  # the user and its role
+EXISTING: Final = (errors.USER_ALREADY_EXIST.text, errors.ROLE_ALREADY_EXIST.text)
+
+
+async def require_auth(config: Config) -> None:
+    """Return when authentication is on. Raises EtcdError and DiscoveryFailed."""
+    try:
+        async with joining.connect(config, config.advertise_client_urls) as connection:
+            if not (await connection.call(methods.AUTH_STATUS, rpc.AuthStatusRequest())).enabled:
+                await _enable(connection, joining.root_password(config))
+    except EtcdError as error:
+        if error.text != errors.AUTH_FAILED.text:
+            raise
+        log.error("root has another password, so no member can join or leave: write it into --root-password-file")
+
+
+async def _enable(connection: Connection, password: str) -> None:
+    if not await _is_created(connection.call(methods.USER_ADD, rpc.AuthUserAddRequest(name=ROOT, password=password))):
+        change = rpc.AuthUserChangePasswordRequest(name=ROOT, password=password)
+        await connection.call(methods.USER_CHANGE_PASSWORD, change)
+    await _is_created(connection.call(methods.ROLE_ADD, rpc.AuthRoleAddRequest(name=ROOT)))
+    await connection.call(methods.USER_GRANT_ROLE, rpc.AuthUserGrantRoleRequest(user=ROOT, role=ROOT))
+    await connection.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
+    log.warn("turned authentication on, with root's password from --root-password-file")
+
+
+async def _is_created(call: Awaitable[object]) -> bool:
+    try:
+        await call
+    except EtcdError as error:
+        if error.text not in EXISTING:
+            raise
+        return False
+    return True

@@ -1,0 +1,110 @@
+"""Position 0 founds the cluster alone: empty, or with `--restore-from-backup` from the backup. The others then join."""
+
+from __future__ import annotations
+
+import secrets
+import sqlite3
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any
+
+from quorate.backup import relatives
+from quorate.backup.archive import Archive
+from quorate.backup.catalog import History, Point, time_text
+from quorate.backup.restore import directory
+from quorate.backup.restore.choice import Restoration
+from quorate.backup.restore.replay import Mismatch
+from quorate.backup.targets import sentence
+from quorate.consensus.start import new_cluster
+from quorate.discovery import restoring
+from quorate.discovery.registry import DiscoveryFailed
+from quorate.discovery.roster import volume
+from quorate.node import logs, times
+from quorate.node.process.lifecycle import OperatorError
+from quorate.node.settings import roster
+from quorate.node.settings.config import Config
+from quorate.storage.db.schema import DamagedDatabase
+from quorate.wire import system
+
+log = logs.named("roster")
+
+FAULTS = (OperatorError, DamagedDatabase, Mismatch, sqlite3.DatabaseError, ValueError)
+
+
+class Founding:
+    """Prepares the founder's data. Nothing is final before `complete`."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        self._piece = ""  # the end of the backup at the last look
+        self._seen_at = 0.0  # the first look with this result
+        self._draft: Restoration | None = None
+        self.is_ready = not config.restore_from_backup
+
+    def advance(self) -> str:
+        """Take a step towards `is_ready`, and return the reason for waiting. Raises DiscoveryFailed."""
+        try:
+            return self._advance(Archive.of(self._config))
+        except OSError as error:
+            return f"the backup's target fails: {sentence(error)}"
+        except FAULTS as error:
+            raise DiscoveryFailed(f"--restore-from-backup: {error}") from error
+
+    def complete(self) -> dict[str, Any]:
+        """Make this member the founder, and return the settings of its start. Raises DiscoveryFailed."""
+        settings: dict[str, Any] = {"initial_cluster_state": "new", "initial_cluster_token": secrets.token_hex(16)}
+        volume.mark(self._config, volume.FOUNDER)
+        if self._draft is None:
+            log.warn("no member has data, and nothing is restored; founding a new cluster")
+            return settings
+        options = directory.RestoreOptions(bump_revision=restoring.BUMP, mark_compacted=True)
+        try:
+            directory.install_draft(self._config, options, new_cluster.beginning(replace(self._config, **settings)))
+        except FAULTS as error:
+            raise DiscoveryFailed(f"--restore-from-backup: {error}") from error
+        restoring.log_restored(self._draft)
+        return settings
+
+    def _advance(self, archive: Archive) -> str:
+        urls, now = roster.urls(self._config), system.clock.monotonic()
+        listed = replace(self._config, initial_cluster=",".join(f"{at}={url}" for at, url in enumerate(urls)))
+        piece = restoring.find(archive, listed, cluster_id=0).piece
+        if piece == restoring.NOTHING:
+            if self._config.restore_at:
+                raise OperatorError("the place has no backup: correct --backup-to, or drop --restore-at")
+            self.is_ready = True
+            return "the place has no backup"
+        if piece != self._piece:
+            self._piece, self._seen_at = piece, now
+        if now - self._seen_at < (quiet_s := restoring.quiet_s(self._config)):
+            return f"the backup has to stay unchanged for {quiet_s:g} s, or a member with data still writes it"
+        draft = choose(archive, self._config, piece)
+        directory.clear_draft(self._config)
+        draft.write_database(directory.draft_database(self._config))
+        self._draft, self.is_ready = draft, True
+        return "the backup is read"
+
+
+def choose(archive: Archive, config: Config, piece: str) -> Restoration:
+    """The restore of the newest state, which ends in `piece`, or of `--restore-at`. OperatorError.
+
+    The value must not undo the writes after its restore if it stays in the flags. So a time of an earlier history
+    counts only together with the id of the newest one, which each restore replaces.
+    """
+    if not config.restore_at:
+        return Restoration(archive, Point(), piece=piece)
+    time, abandoned = roster.restore_point(config.restore_at)
+    point, newest = Point(time_ms=times.last_ms(time, datetime.now(UTC))), piece.partition("/")[0]
+    related = relatives.relatives(archive, 0, set(roster.urls(config)))
+    having = [each.name for each in related if History(archive, each.name, {}).segment_for(point)]
+    if newest in having or not having:  # the restoration explains a time that is missing
+        return Restoration(archive, point, newest)
+    assert point.time_ms is not None
+    if len(having) > 1:
+        raise OperatorError(f"{' and '.join(having)} both have {time_text(point.time_ms)}: {restoring.BY_HAND}")
+    if not abandoned or not newest.endswith(abandoned):
+        raise OperatorError(
+            f"--restore-at {config.restore_at} lies before the last restore: drop it to get the newest state, or write "
+            f"{time}@{newest[-8:]} to give up all writes since then"
+        )
+    return Restoration(archive, point, having[0])
