@@ -43,7 +43,7 @@ $(shell rm -rf $(VENV))
 endif
 endif
 
-.PHONY: help run cluster down test test-all test-long retest clients upstream kubernetes containers etcd constraints chaos chaos-long sim sim-nightly sim-backups crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
+.PHONY: help run cluster down test test-all test-long retest clients upstream kubernetes chart-proof containers etcd constraints chaos chaos-long sim sim-nightly sim-backups crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -77,6 +77,9 @@ upstream: $(DEVELOPED) etcd ## run etcd's suites common, e2e and robustness agai
 
 kubernetes: $(DEVELOPED) etcd ## run a real control plane on three members: moves, kills, a restore, an upgrade; needs kubeadm and Kubernetes' servers on PATH
 	$(BIN)/python -m harness.kubernetes $(MORE)
+
+chart-proof: $(DEVELOPED) ## install, scale, damage and restore the Helm chart in the cluster of kubectl; IMAGE=name:tag must be there
+	$(BIN)/python -m harness.chart --image '$(IMAGE)' $(MORE)
 
 containers: $(DEVELOPED) ## build the image and test the compose files; needs a Docker engine
 	$(SUITE) -o faulthandler_timeout=0 -m containers $(TESTS)

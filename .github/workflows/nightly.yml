@@ -94,3 +94,19 @@ jobs:
           create-args: --channel conda-forge kubernetes-server
       - run: sudo env "PATH=$PATH" make kubernetes MORE="--megabytes 1000 --minutes 60"
         shell: bash -el {0}
+
+  chart:
+    runs-on: ubuntu-24.04 # has kind, kubectl and helm
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - run: kind create cluster --wait 5m
+      - run: docker build --tag quorate:proof . && kind load docker-image quorate:proof
+      - run: make chart-proof IMAGE=quorate:proof
+      - if: failure()
+        run: kind export logs /tmp/chart-logs
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: chart
+          path: /tmp/chart-logs
