@@ -147,6 +147,7 @@ def test_only_these_flags_are_not_etcds() -> None:
     of_older_releases = {"enable-v2", "experimental-enable-v2v3"}
     own = {"run-dir", "api-workers", "console", "record-changes", "wait-cluster-ready-timeout", "join", "replace"}
     own |= {"fair-shares", "backup-interval", "restore-from-backup"}
+    own |= {"roster", "roster-size", "root-password-file", "restore-at"}
     own |= {f"backup-{name}" for name in ("to", "key-file", "full-interval", "retention", "keep", "verify-interval")}
     assert set(FLAGS) - set(ETCD_FLAGS) - of_older_releases == own
 
