@@ -1,6 +1,7 @@
 """`--roster` on real nodes, which are started and stopped as a StatefulSet does it."""
 
 import shutil
+from contextlib import suppress
 from datetime import UTC, datetime
 from http import HTTPStatus
 from pathlib import Path
@@ -13,7 +14,7 @@ from quorate.client.errors import EtcdError
 from quorate.discovery.restoring import BUMP
 from quorate.discovery.roster import volume
 from quorate.testing.members import marked
-from tests.cluster.operations.test_continuous_backup import state
+from tests.cluster.operations.test_continuous_backup import backup_pid, state
 
 PASSWORD = "a b:$c"
 
@@ -33,6 +34,16 @@ def founded(roster, size, value=b"v"):
     members = roster.wait_for(size)
     put(roster, value)
     return members
+
+
+def knowing_the_password(pod):
+    """The processes that have it in their environment."""
+    pids = set()
+    for pid in marked(pod.mark):
+        with suppress(FileNotFoundError, ProcessLookupError):  # the promotion ends by itself
+            if PASSWORD.encode() in Path(f"/proc/{pid}/environ").read_bytes():
+                pids.add(pid)
+    return pids
 
 
 def backup_flags(place):
@@ -55,7 +66,7 @@ def test_the_life_of_a_cluster_with_users(tmp_path):
         members = founded(roster, 3)
         with first.client() as anonymous, pytest.raises(EtcdError, match="user name is empty"):
             anonymous.get("k")
-        assert not any(PASSWORD.encode() in Path(f"/proc/{pid}/environ").read_bytes() for pid in marked(first.mark))
+        assert set() == knowing_the_password(first)
         assert PASSWORD not in first.log_path.read_text() + (first.data_dir / "run/config.json").read_text()
 
         roster.stop(2)
@@ -78,11 +89,13 @@ def test_the_life_of_a_cluster_with_users(tmp_path):
         assert [b"new"] == get(roster, 1)
 
 
-def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path):
+def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path, monkeypatch):
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", PASSWORD)
     with Roster(1, *backup_flags(tmp_path)) as roster:
         first = roster.pods[0]
         founded(roster, 1)
         revision = shipped(roster, b"good")
+        assert {first.process.pid, backup_pid(first)} == knowing_the_password(first)
         chosen = datetime.now(UTC).isoformat()
         shipped(roster, b"bad")
         first.lose_disk()
