@@ -21,6 +21,7 @@ from quorate.wire import errors
 log = logs.named("auth")
 
 ROOT: Final = "root"  # the user and its role
+REFUSED: Final = (errors.AUTH_FAILED.text, errors.PERMISSION_DENIED.text)  # only while authentication is on
 EXISTING: Final = (errors.USER_ALREADY_EXIST.text, errors.ROLE_ALREADY_EXIST.text)
 
 
@@ -31,9 +32,10 @@ async def require_auth(config: Config) -> None:
             if not (await connection.call(methods.AUTH_STATUS, rpc.AuthStatusRequest())).enabled:
                 await _enable(connection, joining.root_password(config))
     except EtcdError as error:
-        if error.text != errors.AUTH_FAILED.text:
+        if error.text not in REFUSED:
             raise
-        log.error("root has another password, so no member can join or leave: write it into --root-password-file")
+        cure = "write root's present password into --root-password-file"
+        log.error(f"the login is refused, so this member can neither join nor leave: {cure}", error=str(error))
 
 
 async def _enable(connection: Connection, password: str) -> None:

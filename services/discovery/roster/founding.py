@@ -6,11 +6,12 @@ import secrets
 import sqlite3
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 
 from quorate.backup import relatives
-from quorate.backup.archive import Archive
+from quorate.backup.archive import Archive, BadFile
 from quorate.backup.catalog import History, Point, time_text
+from quorate.backup.relatives import Relative
 from quorate.backup.restore import directory
 from quorate.backup.restore.choice import Restoration
 from quorate.backup.restore.replay import Mismatch
@@ -28,7 +29,7 @@ from quorate.wire import system
 
 log = logs.named("roster")
 
-FAULTS = (OperatorError, DamagedDatabase, Mismatch, sqlite3.DatabaseError, ValueError)
+FAULTS: Final = (OperatorError, DamagedDatabase, Mismatch, sqlite3.DatabaseError, ValueError)
 
 
 class Founding:
@@ -66,12 +67,8 @@ class Founding:
         return settings
 
     def _advance(self, archive: Archive) -> str:
-        urls, now = roster.urls(self._config), system.clock.monotonic()
-        listed = replace(self._config, initial_cluster=",".join(f"{at}={url}" for at, url in enumerate(urls)))
-        piece = restoring.find(archive, listed, cluster_id=0).piece
+        piece, now = last_piece(archive, self._config), system.clock.monotonic()
         if piece == restoring.NOTHING:
-            if self._config.restore_at:
-                raise OperatorError("the place has no backup: correct --backup-to, or drop --restore-at")
             self.is_ready = True
             return "the place has no backup"
         if piece != self._piece:
@@ -85,6 +82,39 @@ class Founding:
         return "the backup is read"
 
 
+def last_piece(archive: Archive, config: Config) -> str:
+    """The end of this roster's backup, or NOTHING. It may be damaged if `--restore-at` names a time. OperatorError."""
+    related = _related(archive, config)
+    current = relatives.current(archive, related)
+    faults = [str(each.head) for each in current if isinstance(each.head, BadFile)]
+    if len(current) > 1:
+        names = " and ".join(each.name for each in current)
+        raise OperatorError("; ".join([f"the histories {names} may both be the newest: {restoring.BY_HAND}", *faults]))
+    if not current:
+        if len(related) < len(list(filter(archive.end, archive.histories()))):
+            cure = "use the peer URLs of that cluster, or give a new cluster another --backup-to"
+            raise OperatorError(f"the place has backups, but none with a member of --roster: {cure}")
+        if config.restore_at:
+            raise OperatorError("the place has no backup: correct --backup-to, or drop --restore-at")
+        return restoring.NOTHING
+    if config.restore_at:
+        return current[0].end
+    if faults:
+        raise OperatorError(f"{faults[0]}; check --backup-key-file, or name an earlier time in --restore-at")
+    return Restoration(archive, Point(), current[0].name).choose()[1].last.name
+
+
+def _related(archive: Archive, config: Config) -> list[Relative]:
+    """The histories with a member on the roster, and the unreadable ones: an older one must not win by default."""
+    found = relatives.relatives(archive, 0, set(roster.urls(config)))
+    for name in sorted(set(archive.histories()) - {each.name for each in found}):
+        try:
+            archive.head(name)
+        except BadFile as error:
+            found.append(Relative(name, archive.end(name), error))
+    return found
+
+
 def choose(archive: Archive, config: Config, piece: str) -> Restoration:
     """The restore of the newest state, which ends in `piece`, or of `--restore-at`. OperatorError.
 
@@ -95,8 +125,7 @@ def choose(archive: Archive, config: Config, piece: str) -> Restoration:
         return Restoration(archive, Point(), piece=piece)
     time, abandoned = roster.restore_point(config.restore_at)
     point, newest = Point(time_ms=times.last_ms(time, datetime.now(UTC))), piece.partition("/")[0]
-    related = relatives.relatives(archive, 0, set(roster.urls(config)))
-    having = [each.name for each in related if History(archive, each.name, {}).segment_for(point)]
+    having = [each.name for each in _related(archive, config) if History(archive, each.name, {}).segment_for(point)]
     if newest in having or not having:  # the restoration explains a time that is missing
         return Restoration(archive, point, newest)
     assert point.time_ms is not None

@@ -23,7 +23,7 @@ from quorate.wire import system
 
 log = logs.named("roster")
 
-ROUND_S: Final = 0.5
+ROUND_S: Final = 1.0
 PATIENCE_S: Final = 20.0  # of a member with data, for position 0: the time of a pod's restart
 
 

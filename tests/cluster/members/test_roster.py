@@ -140,6 +140,33 @@ def test_the_volume_of_an_earlier_cluster_stays_out():
 
 
 @pytest.mark.thorough
+def test_only_a_chosen_time_is_restored_if_the_newest_state_is_damaged(tmp_path):
+    with Roster(1, *backup_flags(tmp_path)) as roster:
+        first = roster.pods[0]
+        founded(roster, 1)
+        shipped(roster, b"good")
+        chosen = datetime.now(UTC).isoformat()
+        for value in (b"bad", b"worse", b"worst"):
+            shipped(roster, value)
+        first.lose_disk()
+        max(tmp_path.glob("v1/*/*/*.changes")).write_bytes(b"damaged")
+        roster.start(0)
+        assert 1 == first.process.wait(90)
+        first.kill()
+        roster.set_flags(*backup_flags(tmp_path), f"--restore-at={chosen}")
+        roster.start(0)
+        roster.wait_for(1)
+        assert [b"good"] == get(roster)
+
+        shipped(roster, b"later")
+        first.lose_disk()
+        max(tmp_path.glob("v1/*/*/*.changes"), key=lambda path: path.stat().st_mtime_ns).write_bytes(b"damaged")
+        roster.set_flags(*backup_flags(tmp_path))
+        roster.start(0)
+        assert (1, True) == (first.process.wait(90), "may both be the newest" in first.log)
+
+
+@pytest.mark.thorough
 def test_the_advice_for_a_time_before_the_last_restore_works_once(tmp_path):
     with Roster(1, *backup_flags(tmp_path)) as roster:
         first = roster.pods[0]
