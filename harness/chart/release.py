@@ -99,6 +99,7 @@ class Release:
             "name": "writer",
             "image": self.image,
             "command": ["python", "-c", WRITER, "write", self.url],
+            "resources": {"requests": {"cpu": "100m"}},  # without a request it starves on a busy node
             "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
             "volumeMounts": [{"name": "secrets", "mountPath": "/secrets"}],
         }
