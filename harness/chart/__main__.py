@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import secrets
 import shutil
 import time
@@ -35,6 +36,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m harness.chart", description=__doc__)
     parser.add_argument("--image", required=True, help="NAME:TAG of Quorate's image, which the cluster can run")
     parser.add_argument("--set", type=setting, action="append", default=[], metavar="NAME=JSON", help="a further value")
+    parser.add_argument("--skip", type=re.compile, metavar="PATTERN", help="leave out the steps with such a name")
     options = parser.parse_args()
     repository, _, tag = options.image.rpartition(":")
     if not repository or "/" in tag:
@@ -42,15 +44,18 @@ def main() -> None:
     if missing := [program for program in ("helm", "kubectl") if shutil.which(program) is None]:
         parser.error(f"install {' and '.join(missing)}")
     values = VALUES | {"image.repository": repository, "image.tag": tag} | dict(options.set)
-    prove(Release(f"quorate-proof-{secrets.token_hex(3)}", options.image, values))
+    prove(Release(f"quorate-proof-{secrets.token_hex(3)}", options.image, values), options.skip)
 
 
-def prove(release: Release) -> None:
+def prove(release: Release, skip: re.Pattern[str] | None) -> None:
     print(f"namespace {release.namespace} in {release.kubectl('config', 'current-context').strip()}", flush=True)
     release.kubectl("create", "namespace", release.namespace)
     release.kubectl("label", "namespace", release.namespace, "pod-security.kubernetes.io/enforce=restricted")
     proof = Proof(release)
     for name, step in proof.steps():
+        if skip is not None and skip.search(name):
+            print(f"{name}: skipped", flush=True)
+            continue
         began_at = time.monotonic()
         step()
         print(f"{name}: {time.monotonic() - began_at:.0f} s, {proof.account()}", flush=True)

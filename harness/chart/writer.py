@@ -10,7 +10,7 @@ import ssl
 import sys
 import time
 from contextlib import suppress
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -23,6 +23,7 @@ from quorate.proto import rpc_pb2 as rpc
 SECRETS: Final = Path("/secrets")
 PREFIX: Final = "proof/"
 PAUSE_S: Final = 0.1
+WRITES_A_CONNECTION: Final = 100  # new connections show whether the service leads only to members that serve
 
 
 def connect(url: str, timeout_s: float) -> Client:
@@ -34,7 +35,7 @@ def write(url: str) -> None:
     numbers = count()
     while True:
         with suppress(EtcdError), connect(url, 5.0) as client:
-            for number in numbers:
+            for number in islice(numbers, WRITES_A_CONNECTION):
                 client.put(f"{PREFIX}{number}", "x")
                 print(number, time.time(), flush=True)
                 time.sleep(PAUSE_S)
