@@ -27,7 +27,7 @@ WRITES_A_CONNECTION: Final = 100  # new connections show whether the service lea
 
 
 def connect(url: str, timeout_s: float) -> Client:
-    files = TlsFiles(*(str(SECRETS / name) for name in ("ca.crt", "tls.crt", "tls.key")))
+    files = TlsFiles(f"{SECRETS}/ca.crt", f"{SECRETS}/tls.crt", f"{SECRETS}/tls.key")
     return Client(url, user="root", password=(SECRETS / "root-password").read_text(), tls=files, timeout_s=timeout_s)
 
 
