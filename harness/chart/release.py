@@ -117,6 +117,17 @@ class Release:
         """The result of a command of `writer.py`."""
         return json.loads(self.kubectl("exec", "writer", "--", "python", "-c", WRITER, command, url or self.url))
 
+    def answer(self, command: str) -> Any:
+        """The first result that `ask` gets."""
+        results: list[Any] = []
+
+        def is_answered() -> bool:
+            results.append(self.ask(command))
+            return True
+
+        eventually(is_answered, f"an answer to {command}")
+        return results[0]
+
     def acknowledged(self) -> dict[int, float]:
         """The time of each acknowledged write, by its number."""
         lines = self.kubectl("logs", "writer").split("\n")[:-1]

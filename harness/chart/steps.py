@@ -58,7 +58,7 @@ class Proof:
         release.start_writer()
         self._members = release.wait_for(1)
         release.run("helm", "test", "q")
-        assert release.ask("checks_users"), "authentication is off"
+        assert release.answer("checks_users"), "authentication is off"
 
     def resize(self, size: int) -> None:
         self._change_size(size, lambda: self._release.apply({"replicaCount": size}))
@@ -142,14 +142,7 @@ class Proof:
         return self._release.acknowledged()
 
     def _missing(self, written: dict[int, float]) -> set[int]:
-        stored: set[int] = set()
-
-        def is_read() -> bool:
-            stored.update(self._release.ask("read"))
-            return True
-
-        eventually(is_read, "the store is read")
-        return written.keys() - stored
+        return written.keys() - set(self._release.answer("read"))
 
     def _shows(self, url: str, certificate: bytes) -> bool:
         return bool(self._release.ask("certificate", url) == certificate.decode())
