@@ -58,6 +58,8 @@ class FakeRing:
         self.proposed: list[bytes] = []  # chunks of writes that arrived while consensus was silent
         self.cluster_ops: list[int] = []  # of the calls that reached consensus
         self.wanted: list[bytes] = []  # the answers to `ask_wanted`
+        self.rooms: dict[tuple[int, ...], int] = {}  # the last RESULT_ROOM of each place
+        self.answers_tokens = False  # also while `unanswered` collects the other requests
         self._held: list[tuple[Chunk, list[bytes]]] = []
         self._unapplied: list[bytes] = []  # ordered while storage was down
         self._consensus: Endpoint | None = None
@@ -172,6 +174,9 @@ class FakeRing:
                                 channel.send(Kind.DIRECT_READ, refusal)
                         elif kind == Kind.DROP_RESULT:
                             self.dropped.append(messages.RESULT_PART.unpack(body)[:3])
+                        elif kind == Kind.RESULT_ROOM:
+                            *place, room_bytes = messages.RESULT_BYTES.unpack(body)
+                            self.rooms[tuple(place)] = room_bytes
                         elif kind in (Kind.READ, Kind.LOCAL, Kind.PROPOSE, Kind.DIRECT_READ):
                             self._apply(kind, body)
             endpoint.flush()
@@ -283,7 +288,7 @@ class FakeRing:
     def _answer(self, chunk: Chunk, results: list[bytes]) -> None:
         assert self._storage is not None
         channel = self._storage.channels.get(Address(Part.API, chunk.origin.worker))
-        if self.unanswered is not None:
+        if self.unanswered is not None and not (self.answers_tokens and self.seen[-1][1] == Op.TOKEN):
             self.unanswered += [(chunk.number, chunk.origin.incarnation, at) for at in range(len(results))]
         elif channel is not None and self.part_bytes:
             for position, result in enumerate(results):
@@ -294,8 +299,12 @@ class FakeRing:
         asyncio.get_running_loop().call_soon(self._flush_storage)
 
     def send_part(self, place: tuple[int, int, int], marks: int, part: bytes) -> None:
+        self.send_to_worker(Kind.RESULT_PART, messages.RESULT_PART.pack(*place, marks) + part)
+
+    def send_to_worker(self, kind: Kind, body: bytes) -> None:
+        """Send a message of storage."""
         assert self._storage is not None
-        self._storage.channels[Address(Part.API)].send(Kind.RESULT_PART, messages.RESULT_PART.pack(*place, marks), part)
+        self._storage.channels[Address(Part.API)].send(kind, body)
         self._flush_storage()
 
     def _send_parts(self, channel: Channel, place: tuple[int, int, int], result: bytes) -> None:

@@ -26,6 +26,7 @@ from quorate.wire.messages import (
     FIRST_PART,
     LAST_PART,
     RESULT,
+    RESULT_BYTES,
     RESULT_PART,
     RESULTS,
     STORAGE_WORKER,
@@ -51,12 +52,13 @@ Place = tuple[Origin, int, int]  # origin, chunk number, position in the chunk
 class LargeAnswer:
     """An answer that is sent in parts."""
 
-    __slots__ = ("flow", "is_begun", "place")
+    __slots__ = ("flow", "is_begun", "is_sized", "place")
 
     def __init__(self, place: Place, flow: Flow) -> None:
         self.place = place
         self.flow = flow
         self.is_begun = False  # the first part was sent
+        self.is_sized = False  # RESULT_SIZE was sent
 
 
 class Answers:
@@ -174,10 +176,18 @@ class Answers:
             return
         for place, answer in list(self._late.items()):
             channel = self._endpoint.channels.get(_address(place[0]))
-            has_room = channel is None or channel.backlog_bytes <= LATE_BACKLOG_BYTES
-            if _is_gone(answer, channel):
+            if channel is None or _is_gone(answer, channel):
                 self._drop(place)
-            elif has_room and answer.flow.can_advance:
+                continue
+            head = (place[1], place[0].incarnation, place[2])
+            if answer.flow.is_compacted:
+                channel.send(Kind.DROP_RESULT, RESULT_PART.pack(*head, 0))
+                self._drop(place)
+                continue
+            if answer.flow.total_bytes and answer.is_begun and not answer.is_sized:
+                answer.is_sized = True
+                channel.send(Kind.RESULT_SIZE, RESULT_BYTES.pack(*head, answer.flow.total_bytes))
+            if channel.backlog_bytes <= LATE_BACKLOG_BYTES and answer.flow.can_advance:
                 del self._late[place]
                 if not self._advance(answer, channel):
                     self._late[place] = answer
@@ -185,26 +195,42 @@ class Answers:
     def drop(self, worker: Channel, head: bytes) -> None:
         """Stop reading and sending the answer of this RESULT_PART, for which no client waits any more."""
         number, incarnation, position, _marks = RESULT_PART.unpack(head)
-        for place in list(self._late):
-            origin = place[0]
-            if (_address(origin), origin.incarnation, *place[1:]) == (worker.peer, incarnation, number, position):
-                self._drop(place)
+        for place in self._places(worker, number, incarnation, position):
+            self._drop(place)
+
+    def make_room(self, worker: Channel, body: bytes) -> None:
+        """RESULT_ROOM: let a paced answer be read further."""
+        number, incarnation, position, room_bytes = RESULT_BYTES.unpack(body)
+        for place in self._places(worker, number, incarnation, position):
+            self._late[place].flow.room_bytes = room_bytes
+
+    def _places(self, worker: Channel, number: int, incarnation: int, position: int) -> list[Place]:
+        """The place of a worker's large answer, if it is still being sent."""
+        return [
+            place
+            for place in self._late
+            if place[1:] == (number, position)
+            and (_address(place[0]), place[0].incarnation) == (worker.peer, incarnation)
+        ]
 
     def _add_late(self, place: Place, flow: Flow) -> None:
         self._drop(place)  # a request that was repeated has a second answer, which begins anew
         self._late[place] = LargeAnswer(place, flow)
+        if not flow.is_complete and place[0].worker != CONSENSUS_WORKER:
+            channel = self._endpoint.channels.get(_address(place[0]))
+            flow.can_be_paced = channel is not None and channel.opened and channel.knows_result_room
 
     def _drop(self, place: Place) -> None:
         if (answer := self._late.pop(place, None)) is not None:
             answer.flow.is_unwanted = True
 
-    def _advance(self, answer: LargeAnswer, channel: Channel | None) -> bool:
+    def _advance(self, answer: LargeAnswer, channel: Channel) -> bool:
         """Send the next part. Returns True if nothing is left to send."""
         origin, number, position = answer.place
         flow = answer.flow
-        accepts_parts = channel is not None and channel.opened and channel.knows_result_parts
+        accepts_parts = channel.opened and channel.knows_result_parts
         is_small = flow.is_complete and flow.size <= PART_BYTES and not answer.is_begun
-        if channel is None or is_small or not accepts_parts or flow.is_too_large or origin.worker == CONSENSUS_WORKER:
+        if is_small or not accepts_parts or flow.is_too_large or origin.worker == CONSENSUS_WORKER:
             flow.is_sent_whole = True
             if not flow.is_complete:
                 return False
@@ -241,10 +267,8 @@ class Answers:
             channel.send(Kind.RESULTS, RESULTS.pack(number, origin.incarnation, first, count), *results)
 
 
-def _is_gone(answer: LargeAnswer, channel: Channel | None) -> bool:
+def _is_gone(answer: LargeAnswer, channel: Channel) -> bool:
     """Whether the worker has ended, or has lost the parts so far. It repeats its request when it is connected again."""
-    if channel is None:
-        return True
     return channel.peer_incarnation != answer.place[0].incarnation if channel.opened else answer.is_begun
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Final
 
 from quorate.storage.answers import Answers
@@ -16,6 +17,7 @@ from quorate.wire import system
 BUSY_S: Final = 0.01  # if batches come closer together, there is no idle time between them
 # The sync of a checkpoint delays the syncs of the log. A defragmentation causes many, so they are small under load.
 BUSY_WAL_BYTES: Final = 512 * 1024
+COMPACTION_WAIT_S_MAX: Final = 30.0  # for clients that read long lists slowly
 
 
 class Background:
@@ -25,6 +27,7 @@ class Background:
         self, state: State, commits: Commits, readers: Readers, vacuum: Vacuum, compaction: Compaction, answers: Answers
     ) -> None:
         self._received_at = 0.0  # time of the last batch
+        self._pinned_since = inf  # when the compaction began to wait for reads
         self._database = state.database
         self._state = state
         self._commits = commits
@@ -67,7 +70,11 @@ class Background:
     def _advance_compaction(self) -> bool:
         compaction, commits = self._compaction, self._commits
         if any(revision < compaction.pinned_by for revision in self._readers.revisions()):
+            self._pinned_since = min(self._pinned_since, self._state.now)
+            if self._state.now - self._pinned_since >= COMPACTION_WAIT_S_MAX:
+                self._readers.give_way(compaction.pinned_by)
             return False
+        self._pinned_since = inf
         try:
             compaction.advance()
         except DiskFull as finding:

@@ -278,6 +278,8 @@ class Service:
                     self._answer_directly(channel, body)
                 case Kind.DROP_RESULT:
                     self.answers.drop(channel, body)
+                case Kind.RESULT_ROOM:
+                    self.answers.make_room(channel, body)
                 case Kind.DIRECT:
                     self._permit_direct_reads(body)
                 case Kind.START:

@@ -15,6 +15,8 @@ last column says how the neighbours recover.
 | APPLIED       | storage → consensus              | the next one replaces it                                          |
 | RESULTS       | storage → api, consensus         | api retries reads; writes time out                                |
 | RESULT_PART   | storage → api                    | api retries reads                                                 |
+| RESULT_SIZE, RESULT_ROOM | storage → api, api → storage | api fails the call if its client has a part, else retries  |
+| DROP_RESULT   | api ↔ storage                    | the answer ends with the process that crashed                     |
 | REFUSE        | consensus → api, storage         | the call times out; storage proposes again if still necessary     |
 | CLUSTER_CALL  | api → consensus                  | the call times out                                                |
 | CLUSTER_REPLY | consensus → api                  | the call times out                                                |
@@ -93,9 +95,11 @@ class Kind(IntEnum):
     DIRECT_READ = 28  # a chunk of linearizable reads; if refused, storage returns its number: ask consensus
     RESULT_PART = 29  # ResultPart: a piece of a large answer, so that small ones need not wait for all of it
     WANTED = 32  # to api the header of a chunk that had to wait; back the chunk without its abandoned commands
-    DROP_RESULT = 33  # to storage the head of a RESULT_PART: no client waits for the rest of this answer
+    DROP_RESULT = 33  # the head of a RESULT_PART. To storage: no client waits for the rest. To api: it is compacted
     LIMITS = 34  # wire.limits: all limits of users
     CLIENTS = 35  # CLIENTS: between the api workers of any two members; see `api.clients.desk`
+    RESULT_SIZE = 36  # RESULT_BYTES: the size of an answer whose first parts were sent; the others wait for room
+    RESULT_ROOM = 37  # RESULT_BYTES: storage may read this answer up to so many bytes from its beginning
 
 
 class EntryKind(IntEnum):
@@ -294,6 +298,7 @@ RESULT_PART: Final = Struct("<QIHB")  # chunk number, worker incarnation, positi
 FIRST_PART: Final = 1  # marks of a RESULT_PART
 LAST_PART: Final = 2
 DROPPABLE: Final = 4  # the sender knows DROP_RESULT
+RESULT_BYTES: Final = Struct("<QIHQ")  # chunk number, worker incarnation, position of the answer, a number of bytes
 REFUSE: Final = Struct("<QIB")  # chunk number, worker incarnation, error id; refuses the whole chunk
 
 

@@ -53,6 +53,7 @@ _MESSAGE = Struct("<BI")  # type, body length
 _HAS_LANE = 1
 _KNOWS_DIRECT_READS = 2
 _KNOWS_RESULT_PARTS = 4
+_KNOWS_RESULT_ROOM = 8
 
 Message = tuple[int, bytes]
 
@@ -89,6 +90,7 @@ class Channel:
         self.opened = False
         self.knows_direct_reads = False
         self.knows_result_parts = False
+        self.knows_result_room = False
         self.backlog_bytes = 0
         self.backlog_bytes_max = BACKLOG_BYTES_MAX
         self._endpoint = endpoint
@@ -192,7 +194,7 @@ class Channel:
             _MAGIC,
             _HELLO,
             endpoint.address.part,
-            _KNOWS_RESULT_PARTS | _KNOWS_DIRECT_READS | (endpoint.express is not None),
+            _KNOWS_RESULT_ROOM | _KNOWS_RESULT_PARTS | _KNOWS_DIRECT_READS | (endpoint.express is not None),
             endpoint.address.number,
             endpoint.incarnation,
             self.peer_incarnation,
@@ -205,6 +207,7 @@ class Channel:
         self.opened = True
         self.knows_direct_reads = bool(abilities & _KNOWS_DIRECT_READS)
         self.knows_result_parts = bool(abilities & _KNOWS_RESULT_PARTS)
+        self.knows_result_room = bool(abilities & _KNOWS_RESULT_ROOM)
         self._parts = []
         self.backlog_bytes = 0
         lanes = self._endpoint.express

@@ -38,6 +38,7 @@ class FakeChannel:
     full = False
     peer_incarnation = INCARNATION
     knows_result_parts = False
+    knows_result_room = False
 
     def __init__(self) -> None:
         self.sent: list[bytes] = []
@@ -158,6 +159,17 @@ def test_an_answer_is_sent_while_it_is_being_read() -> None:
     flow.is_complete = True
     answers.send_late()
     assert [(FIRST_PART, b"a" * PART_BYTES), (LAST_PART, b"b")] == worker.parts
+
+
+def test_the_last_bytes_of_a_paced_answer_are_its_last_part_before_the_reader_has_returned() -> None:
+    flow = Flow()
+    flow.add(b"a" * PART_BYTES)
+    flow.pace(PART_BYTES + 1)
+    flow.pop_part()
+    assert not flow.is_over
+    flow.add(b"b")
+    flow.pop_part()
+    assert flow.is_over
 
 
 def test_an_answer_that_is_too_large_becomes_an_error(monkeypatch: pytest.MonkeyPatch) -> None:

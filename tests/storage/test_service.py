@@ -10,7 +10,7 @@ import pytest
 from harness import deadlines
 from quorate.proto import rpc_pb2
 from quorate.storage import answers, background
-from quorate.storage.db import scrub
+from quorate.storage.db import database, scrub
 from quorate.storage.machine import corruption
 from quorate.storage.mvcc import kvstore, ranges
 from quorate.storage.reads import flows, scans
@@ -21,6 +21,7 @@ from quorate.wire.messages import (
     EVENTS,
     LAST_PART,
     REFUSE,
+    RESULT_BYTES,
     RESULT_PART,
     STORAGE_HELLO,
     STORAGE_WORKER,
@@ -148,7 +149,10 @@ class LargeList:
 
     KEYS, VALUE_BYTES = 600, 10_000
 
-    def __init__(self, ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, ring: Ring, monkeypatch: pytest.MonkeyPatch, is_paced: bool = False, limit: int = 0) -> None:
+        """Without `is_paced`, the worker is of a release that makes no room."""
+        ring.endpoint.channels[Address(Part.API)].knows_result_room = is_paced
+        monkeypatch.setattr(scans, "SUM_RECORDS", 20)
         for module in (flows, scans):
             monkeypatch.setattr(module, "STRETCH_BYTES", 100_000)
             monkeypatch.setattr(module, "PART_BYTES", 20_000)
@@ -158,9 +162,11 @@ class LargeList:
         for start in range(0, self.KEYS, 50):
             ring.entry(*[put(b"k%05d" % number, self.values[number]) for number in range(start, start + 50)])
             ring.results()
-        ring.read(get(b"k", b"l"), number=4)
-        ring.until(lambda: ring.api.of(Kind.RESULT_PART))
+        request = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", limit=limit)
+        ring.read(pack_command(Op.RANGE, request.SerializeToString()), number=4)
+        ring.until(lambda: ring.service.answers._late)
         (self.flow,) = (answer.flow for answer in ring.service.answers._late.values())
+        ring.until(lambda: ring.api.of(Kind.RESULT_PART))
 
     def stall(self) -> None:
         """Run storage alone until it has nothing more to do."""
@@ -168,6 +174,26 @@ class LargeList:
         while readers.running or readers.wants_turn or (self.flow.wants_more and not self.flow.is_complete):
             deadlines.check(deadline)
             self.ring.service.turn(1)
+
+    def announced(self) -> int:
+        self.ring.until(lambda: self.ring.api.of(Kind.RESULT_SIZE))
+        ((*_, size),) = map(RESULT_BYTES.unpack, self.ring.api.of(Kind.RESULT_SIZE))
+        return size
+
+    def received(self) -> int:
+        return sum(len(part) - RESULT_PART.size for part in self.ring.api.of(Kind.RESULT_PART))
+
+    def make_room(self, size: int) -> None:
+        """Let storage read so far, and wait until it has sent all that it has read."""
+        self.ring.api.channel.send(Kind.RESULT_ROOM, RESULT_BYTES.pack(4, self.ring.origin.incarnation, 0, size))
+        self.ring.until(lambda: self.received() >= size)
+        self.stall()
+        self.ring.until(lambda: self.received() == self.flow.size)
+
+    def overwrite_and_compact(self) -> None:
+        self.ring.entry(put(b"k00549", b"newer"), put(b"k00599", b"newer"))
+        compaction = rpc_pb2.CompactionRequest(revision=self.ring.state.store.revision + 2)
+        self.ring.entry(pack_command(Op.COMPACT, compaction.SerializeToString()))
 
     def response(self) -> rpc_pb2.RangeResponse:
         parts = partial(self.ring.api.of, Kind.RESULT_PART)
@@ -179,16 +205,54 @@ def test_a_list_is_read_as_it_is_sent_and_keeps_its_revision(ring: Ring, monkeyp
     large = LargeList(ring, monkeypatch)
     large.stall()
     assert large.flow.size < large.KEYS * large.VALUE_BYTES // 2
-    ring.entry(put(b"k00599", b"newer"))
-    compaction = rpc_pb2.CompactionRequest(revision=ring.state.store.revision + 1)
-    ring.entry(pack_command(Op.COMPACT, compaction.SerializeToString()))
+    large.overwrite_and_compact()
     response = large.response()
     assert (large.KEYS, large.values) == (response.count, [pair.value for pair in response.kvs])
+    assert not ring.api.of(Kind.RESULT_SIZE)
 
 
+@pytest.mark.parametrize("limit", [0, 550])
+def test_a_paced_list_has_its_announced_size_and_holds_neither_memory_nor_the_wal(ring, monkeypatch, limit) -> None:
+    large = LargeList(ring, monkeypatch, is_paced=True, limit=limit)
+    size = large.announced()
+    large.make_room(1_000_000)
+    assert large.flow.size < 1_000_000 + 2 * scans.PART_BYTES + 2 * large.VALUE_BYTES  # one piece
+    large.overwrite_and_compact()
+    ring.until(lambda: ring.service.compaction.is_due)
+    ring.service.commits.commit()
+    assert database.checkpoint(ring.state.database.path)
+    large.make_room(size)
+    response = large.response()
+    assert (size, large.KEYS, bool(limit)) == (large.received(), response.count, response.more)
+    assert large.values[: limit or None] == [pair.value for pair in response.kvs]
+    ring.until(lambda: not ring.service.compaction.is_due)
+
+
+def test_a_compaction_ends_a_stalled_list_after_a_limited_wait(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(background, "COMPACTION_WAIT_S_MAX", 0.05)
+    large = LargeList(ring, monkeypatch, is_paced=True)
+    size = large.announced()
+    large.overwrite_and_compact()
+    ring.until(lambda: ring.api.of(Kind.DROP_RESULT) and not ring.service.compaction.is_due)
+    assert large.received() < size
+    assert not any(RESULT_PART.unpack_from(part)[3] & LAST_PART for part in ring.api.of(Kind.RESULT_PART))
+    assert not ring.service.answers._late
+
+
+def test_a_paced_list_that_is_too_large_fails_before_it_is_read(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(flows, "ANSWER_BYTES_MAX", 5_000_000)
+    large = LargeList(ring, monkeypatch, is_paced=True)
+    ring.until(lambda: ring.api.of(Kind.RESULTS))
+    assert large.received() < 1_000_000
+    assert not ring.api.of(Kind.RESULT_SIZE)
+    ((*_, [(error_id, _text)]),) = ring.results()
+    assert errors.TOO_MANY_REQUESTS.id == error_id
+
+
+@pytest.mark.parametrize("is_paced", [False, True])
 @pytest.mark.parametrize("end", ["its client has gone", "its worker has restarted"])
-def test_a_list_is_not_read_to_its_end_if(end: str, ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
-    large = LargeList(ring, monkeypatch)
+def test_a_list_is_not_read_to_its_end_if(end: str, is_paced: bool, ring: Ring, monkeypatch) -> None:
+    large = LargeList(ring, monkeypatch, is_paced)
     large.stall()
     if end == "its client has gone":
         ring.api.channel.send(Kind.DROP_RESULT, ring.api.of(Kind.RESULT_PART)[0][: RESULT_PART.size])

@@ -13,7 +13,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from quorate.api.calls.protocols import Done, DoneInParts
+from quorate.api.calls.protocols import Done, DoneInParts, InParts
 from quorate.node import logs
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
@@ -66,7 +66,7 @@ def answer_one(done: Done, error_id: int, answer: bytes) -> None:
         answer_fault(done, fault)
 
 
-def answer_in_parts(done: DoneInParts, parts: list[memoryview]) -> None:
+def answer_in_parts(done: DoneInParts, parts: InParts) -> None:
     """Complete one command with a large response."""
     try:
         done(None, parts)

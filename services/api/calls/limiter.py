@@ -19,7 +19,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, cast
 
-from quorate.api.calls.protocols import Done, DoneInParts, accepting_parts, accepts_parts
+from quorate.api.calls.downloads import Download
+from quorate.api.calls.protocols import Done, DoneInParts, InParts, accepting_parts, accepts_parts
 from quorate.node import logs
 from quorate.proto.rpc_pb2 import AlarmRequest, RangeRequest
 from quorate.wire.errors import TOO_MANY_REQUESTS, Code, EtcdError
@@ -102,8 +103,11 @@ class Allowance:
         return answer if accepts_parts(done) else lambda error, body: answer(error, body)
 
     @accepting_parts
-    def _answer(self, done: DoneInParts, error: EtcdError | None, body: bytes | list[memoryview]) -> None:
-        self.charge(sum(map(len, body)) if isinstance(body, list) else len(body))
+    def _answer(self, done: DoneInParts, error: EtcdError | None, body: InParts) -> None:
+        if isinstance(body, Download):
+            self.charge(body.size_bytes)
+        else:
+            self.charge(sum(map(len, body)) if isinstance(body, list) else len(body))
         done(error, body)
 
 

@@ -8,13 +8,15 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol, TypeGuard, TypeVar
 
+from quorate.api.calls.downloads import Download
 from quorate.wire.errors import CallFailed, EtcdError
 
 Metadata = Mapping[str, str]  # gRPC metadata, names in lower case
 NO_METADATA: Final[Metadata] = {}
 Done = Callable[[EtcdError | None, bytes], None]  # the response is empty if there is an error
 StreamDone = Callable[[EtcdError | None], None]
-DoneInParts = Callable[[EtcdError | None, bytes | list[memoryview]], None]  # the response may come in parts
+InParts = bytes | list[memoryview] | Download  # a response: whole, in parts, or still arriving
+DoneInParts = Callable[[EtcdError | None, InParts], None]
 Method = TypeVar("Method", bound=Callable[..., None])
 Cancel = Callable[[], None]  # ends a call whose caller has given up; harmless after the call is done
 
@@ -43,7 +45,7 @@ def accepting_parts(method: Method) -> Method:
 
 
 def accepts_parts(done: Done) -> TypeGuard[DoneInParts]:
-    """Whether `done` also accepts a large response in parts. Joining them would take as long as sending them."""
+    """Whether `done` also accepts a large response in parts, or as a download. Joining costs time and memory."""
     return getattr(getattr(done, "func", None), _ACCEPTS_PARTS, False)
 
 

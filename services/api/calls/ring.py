@@ -8,7 +8,7 @@ and its callbacks, in order. There is no task, timer or message object per call.
 After a neighbour restarts, reads are sent again, as they change nothing. Writes are not, because they may have been
 applied: their answer comes after the replay, or they time out. All calls time out as in etcd, after five seconds and
 two election timeouts; a large answer has this time for each of its parts. One sweep every tenth of a second checks all
-of them.
+of them. A long list leaves its chunk when storage announces its size, and continues in `downloads`.
 
 A write that has to wait, here for consensus or there for a leader, goes on only if its client still waits: the call is
 neither cancelled nor past its deadline. The client may have written a newer value meanwhile.
@@ -22,6 +22,7 @@ from functools import partial
 from itertools import count
 from typing import Final, TypeVarTuple
 
+from quorate.api.calls.downloads import Downloads
 from quorate.api.calls.faults import answer_error, answer_fault, answer_in_parts, answer_one
 from quorate.api.calls.lanes import Lane, Waiting
 from quorate.api.calls.protocols import Cancel, Done, accepts_parts
@@ -72,6 +73,7 @@ class Ring:
         self._numbers = count(1)
         self._waiting: dict[int, Waiting] = {}  # in the order of their start
         self._with_deadline: dict[int, Waiting] = {}  # those with a client's deadline
+        self._downloads = Downloads(self._send_to_storage, self._loop.time)
         self._unanswered = 0
         self._flush_scheduled = False
         self._sweep_scheduled = False
@@ -80,6 +82,8 @@ class Ring:
         self._handlers: dict[tuple[Part, int], Handler] = {
             (Part.STORAGE, Kind.RESULTS): self._on_results,
             (Part.STORAGE, Kind.RESULT_PART): self._on_result_part,
+            (Part.STORAGE, Kind.RESULT_SIZE): self._on_result_size,
+            (Part.STORAGE, Kind.DROP_RESULT): self._on_result_compacted,
             (Part.STORAGE, Kind.DIRECT): self._on_direct,
             (Part.STORAGE, Kind.DIRECT_READ): self._on_direct_refused,
             (Part.CONSENSUS, Kind.REFUSE): self._on_refuse,
@@ -242,6 +246,7 @@ class Ring:
         """Fail all waiting calls and leave the ring."""
         for waiting in list(self._waiting.values()):
             self._fail(waiting, errors.STOPPED)
+        self._downloads.fail(errors.STOPPED)
         self._closed = True
         self._loop.remove_reader(self._endpoint.fileno())
         self._endpoint.close()
@@ -279,6 +284,10 @@ class Ring:
         if not self._endpoint.flush():
             self._flush_scheduled = True
             self._loop.call_later(FLUSH_RETRY_S, self._flush)
+
+    def _send_to_storage(self, kind: Kind, body: bytes) -> None:
+        self.storage.send(kind, body)
+        self.flush_soon()
 
     def _send_calls(self) -> None:
         """Send the calls to consensus. A change of members waits here for a leader, where its client can give it up."""
@@ -345,6 +354,7 @@ class Ring:
         """
         if channel is self.storage:
             self._on_direct(b"\0")
+            self._downloads.fail(errors.STOPPED)
         has_restarted = channel.peer in self._incarnations
         self._incarnations[channel.peer] = channel.peer_incarnation
         if has_restarted:
@@ -432,11 +442,17 @@ class Ring:
         number, incarnation, position, marks = messages.RESULT_PART.unpack_from(body)
         if incarnation != self._endpoint.incarnation:
             return
+        part = memoryview(body)[messages.RESULT_PART.size :]
+        if (download := self._downloads.running.get((number, incarnation, position))) is not None:
+            if marks & messages.FIRST_PART:  # of a second answer, which may have another revision
+                download.end(errors.STOPPED)
+            else:
+                download.add(part, is_last=bool(marks & messages.LAST_PART))
+            return
         waiting = self._waiting.get(number)
         if waiting is None or not self._awaits(waiting, position):
             if marks & messages.DROPPABLE and not marks & messages.LAST_PART:
-                self.storage.send(Kind.DROP_RESULT, body[: messages.RESULT_PART.size])
-                self.flush_soon()
+                self._send_to_storage(Kind.DROP_RESULT, body[: messages.RESULT_PART.size])
             return
         waiting.part_at = self._loop.time()
         if waiting.parts is None:
@@ -444,12 +460,38 @@ class Ring:
         if marks & messages.FIRST_PART:
             waiting.parts[position] = []
         parts = waiting.parts[position]
-        parts.append(memoryview(body)[messages.RESULT_PART.size :])
+        parts.append(part)
         if marks & messages.LAST_PART:
             del waiting.parts[position]
             done = self._pop_callback(waiting, position)
             if done is not None:
                 answer_in_parts(done, parts) if accepts_parts(done) else answer_one(done, 0, b"".join(parts))
+
+    def _on_result_size(self, body: bytes) -> None:
+        """Turn a long answer into a download. A caller that needs the whole answer has room for all of it."""
+        number, incarnation, position, size_bytes = messages.RESULT_BYTES.unpack(body)
+        place = (number, incarnation, position)
+        waiting = self._waiting.get(number) if incarnation == self._endpoint.incarnation else None
+        if waiting is None or not self._awaits(waiting, position):
+            self._send_to_storage(Kind.DROP_RESULT, messages.RESULT_PART.pack(*place, 0))
+            return
+        done = waiting.dones[position]
+        assert done is not None, "it is awaited"
+        assert waiting.parts is not None, "the first part precedes the size"
+        if accepts_parts(done):
+            self._pop_callback(waiting, position)
+            self._downloads.begin(place, size_bytes, waiting.parts.pop(position), partial(answer_in_parts, done))
+        else:
+            self._send_to_storage(Kind.RESULT_ROOM, body)
+
+    def _on_result_compacted(self, head: bytes) -> None:
+        """Storage has given up a long answer, because a compaction could not wait for it any longer."""
+        number, incarnation, position, _marks = messages.RESULT_PART.unpack(head)
+        waiting = self._waiting.get(number) if incarnation == self._endpoint.incarnation else None
+        if (download := self._downloads.running.get((number, incarnation, position))) is not None:
+            download.end(errors.COMPACTED)
+        elif waiting is not None and (done := self._pop_callback(waiting, position)) is not None:
+            answer_one(done, errors.COMPACTED.id, b"")
 
     def _awaits(self, waiting: Waiting, position: int) -> bool:
         """Whether a client still waits for this answer. A call that it has cancelled ends here."""
@@ -555,7 +597,8 @@ class Ring:
                 overdue.append(waiting)
         for waiting in overdue:
             self._fail(waiting, self._timeout_error(waiting))
-        if self._waiting:
+        self._downloads.check(self._timeout_s)
+        if self._waiting or self._downloads.running:
             self._loop.call_later(SWEEP_INTERVAL_S, self._sweep)
         else:
             self._sweep_scheduled = False

@@ -63,6 +63,11 @@ class Streams:
         self.queued_bytes = 0  # response octets waiting for a window or a turn
         self.partial_bytes = 0  # request octets waiting for the rest of their message
 
+    def queued_bytes_of(self, stream_id: int) -> int:
+        """The response octets of one stream that wait."""
+        stream = self.open.get(stream_id)
+        return stream.queued_bytes if isinstance(stream, Stream) else 0
+
     def forget(self, stream_id: int) -> None:
         """Remove a stream that has ended."""
         stream = self.open.pop(stream_id, None)

@@ -20,8 +20,9 @@ from typing import Final, Protocol, cast
 from quorate.api.calls import faults
 from quorate.api.calls.counters import Tally, Traffic
 from quorate.api.calls.dispatch import NO_CONTEXT, Context, Responses, Route, StreamRoute, Work
+from quorate.api.calls.downloads import Download
 from quorate.api.calls.limiter import OVER_LIMIT
-from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone, accepting_parts, watchers_of
+from quorate.api.calls.protocols import CallStream, Cancel, Done, InParts, StreamDone, accepting_parts, watchers_of
 from quorate.api.clients.lines import SETTLED_CALLS, Clients, Line, Meter
 from quorate.api.clients.shares import STEP_S, Share
 from quorate.api.http.asgi import App
@@ -30,6 +31,7 @@ from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPEN
 from quorate.api.http2.heads import RequestHead
 from quorate.api.http2.limits import Limits
 from quorate.api.http2.messages import prefix
+from quorate.api.port.long_answers import LongAnswer
 from quorate.api.port.plain import PlainRequests
 from quorate.node import logs
 from quorate.proto.frames import REFUSED_STREAM
@@ -203,6 +205,7 @@ class GrpcConnection(asyncio.Protocol):
         self._streams: dict[int, GrpcStream] = {}
         self._plain: PlainRequests | None = None  # from the first stream on
         self._cancels: dict[int, Cancel] = {}  # of writes, and of unary calls that can wait long
+        self._long_answers: dict[int, LongAnswer] = {}
         self._held: deque[Event] = deque()
         self._calls_bytes = 0  # of the calls held back
         self._is_flush_scheduled = False
@@ -255,6 +258,8 @@ class GrpcConnection(asyncio.Protocol):
         self._calls_bytes = 0
         for event in self.engine.lost():
             self._on_stream_event(event)
+        for answer in list(self._long_answers.values()):  # their cancellation may have been held back
+            answer.download.cancel()
 
     @property
     def queued_bytes(self) -> int:
@@ -269,6 +274,8 @@ class GrpcConnection(asyncio.Protocol):
     # --- the server --------------------------------------------------------------------------------------------------
 
     def tick(self, now: float) -> None:
+        for answer in self._long_answers.values():
+            answer.release()
         if self.engine.closed:  # the client does not even read the GOAWAY
             self.abort()
             return
@@ -459,21 +466,24 @@ class GrpcConnection(asyncio.Protocol):
         share: Share | None,
         units: int,
         error: EtcdError | None,
-        body: bytes | list[memoryview],
+        body: InParts,
     ) -> None:
         """End a unary call with its answer."""
         if error:
             tally.finished(error)
             self._fail(stream_id, error)
             size = 0
+        elif isinstance(body, bytes):
+            tally.ok += 1
+            size = len(body)
+            self.engine.sender.respond(stream_id, body)
         elif isinstance(body, list):
             tally.ok += 1
             size = sum(map(len, body))
             self._respond_in_parts(stream_id, body, size)
         else:
-            tally.ok += 1
-            size = len(body)
-            self.engine.sender.respond(stream_id, body)
+            self._begin_long_answer(stream_id, tally, share, units, body)
+            return
         if share is not None:
             self._fairness.finish(share, units, size)
         if self._cancels:
@@ -489,6 +499,22 @@ class GrpcConnection(asyncio.Protocol):
         for part in parts:
             sender.send_framed(stream_id, part)
         sender.finish(stream_id)
+
+    def _begin_long_answer(
+        self, stream_id: int, tally: Tally, share: Share | None, units: int, download: Download
+    ) -> None:
+        """Answer with one message that still arrives. It keeps its share until its end or the next tick."""
+
+        def ended(error: EtcdError | None) -> None:
+            del self._long_answers[stream_id]
+            self._cancels.pop(stream_id, None)
+            tally.finished(error)
+
+        release = None if share is None else partial(self._fairness.finish, share, units, download.size_bytes)
+        self._long_answers[stream_id] = LongAnswer(download, self.engine, stream_id, self._flush_soon, release, ended)
+        self._cancels[stream_id] = download.cancel
+        if stream_id not in self.engine.streams.open:
+            download.cancel()
 
     def respond(self, stream: GrpcStream, has_room: bool) -> None:
         """Schedule a write, as a response was queued for a stream."""
@@ -557,6 +583,8 @@ class GrpcConnection(asyncio.Protocol):
             stream = self._streams.get(stream_id)
             if stream is not None and stream.call is not None:
                 stream.call.resume()
+            elif stream_id in self._long_answers:
+                self._long_answers[stream_id].download.resume()
             elif self._plain is not None:
                 self._plain.resume(stream_id)
         if self._held:

@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamRoute, Work
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
-from quorate.api.calls.protocols import SMALL_PARTS, CallStream, Cancel, Done, StreamDone
+from quorate.api.calls.protocols import (
+    SMALL_PARTS,
+    CallStream,
+    Cancel,
+    Done,
+    StreamDone,
+    accepting_parts,
+    accepts_parts,
+)
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.range_stream import SMALL_PART_BYTES, RangeStream
@@ -87,7 +95,8 @@ class KV:
             check_range(request)
         lane = ring.local if is_serializable else ring.reads
         if context.identity:
-            done = partial(self._read, lane, Op.RANGE, body, context, done, expires_at)
+            read = self._read_in_parts if accepts_parts(done) else self._read
+            done = partial(read, lane, Op.RANGE, body, context, done, expires_at)
         add = ring.add if request is None else ring.add_large
         return add(lane, _RANGE, body, done, expires_at, context.identity)
 
@@ -124,6 +133,11 @@ class KV:
             if context.identity:
                 done = partial(self._read, lane, Op.TXN, body, context, done, expires_at)
         return ring.add(lane, Op.TXN, body, done, expires_at, context.identity)
+
+    @accepting_parts
+    def _read_in_parts(self, *arguments: Any) -> None:
+        """`_read` for a `done` that accepts parts. It passes the response on unread."""
+        self._read(*arguments)
 
     def _read(
         self,

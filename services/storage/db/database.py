@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
+import sys
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future
@@ -55,6 +56,9 @@ _PAGES: Final = "SELECT page_count, freelist_count FROM pragma_page_count, pragm
 _BLOB: Final = "SELECT kv, crc, prev FROM history WHERE id = ?"
 _BLOBS: Final = (
     "SELECT h.id, h.kv, h.crc, h.prev FROM json_each(?) AS wanted CROSS JOIN history AS h ON h.id = wanted.value"
+)
+_BLOB_BYTES: Final = (  # length() reads only the head of a row
+    "SELECT count(*), sum(length(h.kv)) FROM json_each(?) AS wanted CROSS JOIN history AS h ON h.id = wanted.value"
 )
 
 # Without an adapter, sqlite3 searches for one at each bytes parameter, which takes a quarter of an insert's time.
@@ -397,14 +401,27 @@ def read_blobs(connection: sqlite3.Connection, records: Iterable[int]) -> dict[i
     return blobs
 
 
-def read_in_order(connection: sqlite3.Connection, records: list[int]) -> list[bytes]:
-    """Read the blobs of existing records, in the order of `records`."""
-    rows = connection.execute(_BLOBS, (str(records),)).fetchall()
-    assert len(rows) == len(records), "a record is visible and not there"
-    for record, blob, crc, previous in rows:
-        if seal_of(record, previous, blob) != crc:
-            raise damaged(record)
-    return [row[1] for row in rows]
+def read_in_order(connection: sqlite3.Connection, records: list[int], enough_bytes: int = sys.maxsize) -> list[bytes]:
+    """Read the blobs of existing records, in the order of `records`. Stops early once they exceed `enough_bytes`."""
+    blobs: list[bytes] = []
+    with closing(connection.execute(_BLOBS, (str(records),))) as rows:
+        for record, blob, crc, previous in rows:
+            if seal_of(record, previous, blob) != crc:
+                raise damaged(record)
+            blobs.append(blob)
+            enough_bytes -= len(blob)
+            if enough_bytes < 0:
+                assert record == records[len(blobs) - 1], "a record is visible and not there"
+                return blobs
+    assert len(blobs) == len(records), "a record is visible and not there"
+    return blobs
+
+
+def blob_bytes(connection: sqlite3.Connection, records: list[int]) -> int:
+    """The size of the blobs of existing records, without reading them."""
+    count, size_bytes = connection.execute(_BLOB_BYTES, (str(records),)).fetchone()
+    assert count == len(records), "a record is visible and not there"
+    return int(size_bytes or 0)
 
 
 def checked(rows: Iterable[tuple[int, int, int, bytes, bytes]]) -> Iterator[Row]:

@@ -1,4 +1,8 @@
-"""A large answer on its way out. A reader thread may still produce it while the main thread sends its beginning."""
+"""A large answer on its way out. A reader thread may still produce it while the main thread sends its beginning.
+
+A list that exceeds one stretch is *paced*: its size is summed and announced, and the rest is read only as far as the
+api worker has room. So nothing waits here for a slow client.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,10 @@ class Flow:
         self.is_complete = False  # nothing will be added
         self.is_unwanted = False  # nobody takes what is added
         self.is_sent_whole = False  # nothing leaves before it is complete
+        self.can_be_paced = False  # the receiver knows RESULT_SIZE
+        self.total_bytes = 0  # of the whole answer, once it is paced
+        self.room_bytes = 0  # a paced answer is read until `size` reaches this
+        self.is_compacted = False  # given up for a compaction; the receiver has to learn that
         self._sent_bytes = 0
         self._parts: deque[bytes] = deque()
         self._position = 0  # in the first of them
@@ -36,6 +44,24 @@ class Flow:
         if self.size <= ANSWER_BYTES_MAX:
             self._parts.append(part)
 
+    def pace(self, total_bytes: int) -> None:
+        """Set the size of the whole answer. An answer that is too large ends here."""
+        if total_bytes > ANSWER_BYTES_MAX:
+            self.size = total_bytes
+            self.is_complete = True
+        else:
+            self.total_bytes = total_bytes
+
+    @property
+    def has_room(self) -> bool:
+        """Whether the receiver accepts another piece."""
+        return not self.total_bytes or self.size < self.room_bytes
+
+    def give_way(self) -> None:
+        """Give up for a compaction, if the end of the answer depends on its client."""
+        if self.room_bytes < self.total_bytes and not self.is_complete:
+            self.is_compacted = self.is_unwanted = True
+
     @property
     def is_too_large(self) -> bool:
         return self.size > ANSWER_BYTES_MAX
@@ -43,7 +69,7 @@ class Flow:
     @property
     def wants_more(self) -> bool:
         """Whether the next stretch should be read now."""
-        return self.is_sent_whole or self.size - self._sent_bytes <= STRETCH_BYTES // 2
+        return self.has_room and (self.is_sent_whole or self.size - self._sent_bytes <= STRETCH_BYTES // 2)
 
     @property
     def can_advance(self) -> bool:
@@ -52,8 +78,8 @@ class Flow:
 
     @property
     def is_over(self) -> bool:
-        """Whether everything was added and taken."""
-        return self.is_complete and not self._parts
+        """Whether everything was added and taken. The last bytes may be taken before `is_complete` is set."""
+        return (self.is_complete or 0 < self.total_bytes == self._sent_bytes) and not self._parts
 
     def pop_part(self) -> list[bytes]:
         """Remove the bytes of the next part."""

@@ -40,7 +40,7 @@ class Readers:
         self._tasks: deque[tuple[Deliver, Work, Refuse | None]] = deque()
         self._preparing: tuple[Deliver, Scan, Refuse | None] | None = None
         self._reading: dict[Future[Body], tuple[Deliver, Work]] = {}
-        self._paused: list[Scan] = []  # until more of their flows was sent
+        self._paused: list[Scan] = []  # until more of their flows was sent, and the receiver has room
 
     def submit(self, deliver: Deliver, work: Work, refuse: Refuse | None = None) -> None:
         """Queue work; `deliver` is called with its result.
@@ -75,14 +75,22 @@ class Readers:
 
     def revisions(self) -> Iterator[int]:
         """The revisions that queued and running reads need. Compaction must keep them."""
+        return (work.revision for work in self._works())
+
+    def give_way(self, revision: int) -> None:
+        """End the lists below `revision` that depend on their clients. They leave `revisions` when no thread reads."""
+        for work in self._works():
+            if isinstance(work, Scan) and work.flow is not None and work.revision < revision:
+                work.flow.give_way()
+
+    def _works(self) -> Iterator[Work]:
         for _, work, _ in (*self._waiting, *self._tasks):
-            yield work.revision
+            yield work
         for _, work in self._reading.values():
-            yield work.revision
-        for scan in self._paused:
-            yield scan.revision
+            yield work
+        yield from self._paused
         if self._preparing:
-            yield self._preparing[1].revision
+            yield self._preparing[1]
 
     def advance(self, commit: Callable[[], bool]) -> None:
         """Do one slice for the first scan in the queue, or start a reader.

@@ -16,7 +16,7 @@ from typing import Final, Protocol
 
 from quorate.proto import rpc_pb2
 from quorate.storage.db import schema
-from quorate.storage.db.database import read_blobs, read_in_order
+from quorate.storage.db.database import blob_bytes, read_blobs, read_in_order
 from quorate.storage.db.records import integer_field
 from quorate.storage.mvcc import ranges
 from quorate.storage.mvcc.kvstore import Selection, Store, walk_back
@@ -28,6 +28,8 @@ from quorate.wire.messages import MAIN_SHIFT
 SLICE_KEYS: Final = 2000  # half a millisecond of the main thread
 FETCH_RECORDS: Final = 1000  # records in one statement of a reader, at most
 FETCH_RECORDS_FIRST: Final = 16  # in its first one, while the size of a record is unknown
+SUM_RECORDS: Final = 10_000  # whose sizes one statement sums
+SUM_STATEMENTS: Final = 10  # in one stretch, which then takes about as long as others
 
 Body = bytes | list[bytes] | Flow  # a large answer consists of parts, which are joined only when it is sent
 
@@ -77,6 +79,8 @@ class Scan:
         self._behind: bytes | None = None
         self._records: list[int] = []
         self._read_records = 0  # that are in the flow
+        self._unsummed: int | None = None  # position of the first record that `_total_bytes` lacks, while it is summed
+        self._total_bytes = 0
         self._ending = b""
         self._walks: list[tuple[int, bytes]] = []  # (position in `_records`, key) of records newer than the bound
         is_now = revision == store.revision
@@ -154,7 +158,11 @@ class Scan:
         return self.flow is not None and not (self.flow.is_complete or self.flow.is_unwanted)
 
     def read_stretch(self, flow: Flow, wake: Callable[[], None]) -> None:
-        """Like `read`, but add the next STRETCH_BYTES of the answer to `flow`, and call `wake` after each piece."""
+        """Like `read`, but add at most STRETCH_BYTES of the answer to `flow`, and call `wake` after each piece.
+
+        After the first stretch, the size of a flow that can be paced is summed. Each such step adds only one piece,
+        which shows the receiver that the answer is alive.
+        """
         with closing(schema.open_reader(self._store.database.path, is_mapped=True)) as connection:
             if not flow.size:
                 records = self._walked(connection)
@@ -163,14 +171,33 @@ class Scan:
                 self._records, self._ending = records[:limit], ranges.ending(count, count > limit)
                 flow.add(self.header)
             ends_at = flow.size + STRETCH_BYTES
-            for piece in _pieces(partial(read_in_order, connection), self._records, self._read_records):
+            if self._read_records and flow.can_be_paced and not flow.total_bytes:
+                if self._sum_sizes(connection, flow):
+                    flow.pace(self._total_bytes)
+                    return
+                ends_at = flow.size
+            fetch = partial(read_in_order, connection, enough_bytes=2 * PART_BYTES)
+            for piece in _pieces(fetch, self._records, self._read_records):
                 flow.add(b"".join(piece))
                 self._read_records += len(piece)
-                if flow.is_unwanted or flow.size >= ends_at:
+                if self._read_records == len(self._records):
+                    break
+                if flow.is_unwanted or flow.size >= ends_at or not flow.has_room:
                     return
                 wake()
             flow.add(self._ending)
             flow.is_complete = True
+
+    def _sum_sizes(self, connection: sqlite3.Connection, flow: Flow) -> bool:
+        """Sum the sizes of the next records. True once `_total_bytes` is the size of the whole answer."""
+        if self._unsummed is None:
+            self._unsummed, self._total_bytes = self._read_records, flow.size + len(self._ending)
+        for _ in range(SUM_STATEMENTS):
+            self._total_bytes += blob_bytes(connection, self._records[self._unsummed : self._unsummed + SUM_RECORDS])
+            self._unsummed += SUM_RECORDS
+            if self._unsummed >= len(self._records):
+                return True
+        return False
 
     def _walked(self, connection: sqlite3.Connection) -> list[int]:
         """The collected records as they were at the revision of the request."""
@@ -191,12 +218,12 @@ class Scan:
 
 
 def _pieces(fetch: ranges.Fetch, records: list[int], start: int = 0) -> Iterator[list[bytes]]:
-    """The blobs of records in order from a position, about PART_BYTES at once."""
+    """The blobs of records in order from a position, about PART_BYTES at once. `fetch` may stop early."""
     count = FETCH_RECORDS_FIRST
     while start < len(records):
         piece = fetch(records[start : start + count])
         yield piece
-        start += count
+        start += len(piece)
         count = max(1, min(FETCH_RECORDS, PART_BYTES * len(piece) // sum(map(len, piece))))
 
 

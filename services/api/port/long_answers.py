@@ -1,0 +1,61 @@
+"""One gRPC message that is written while it still arrives from storage.
+
+An error in the middle of a message resets the stream. Trailers would wait behind the bytes that a stalled client does
+not read, and Go's client reports them as "unexpected EOF". REFUSED_STREAM tells a client that it may repeat the call,
+which holds for every read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from quorate.api.calls.downloads import Download
+from quorate.api.http2.connection import Connection
+from quorate.api.http2.messages import prefix
+from quorate.proto.frames import REFUSED_STREAM
+from quorate.wire.errors import EtcdError
+
+
+class LongAnswer:
+    """The sink of a download on one stream. `release` frees the call's fair share, and is called once."""
+
+    def __init__(
+        self,
+        download: Download,
+        engine: Connection,
+        stream_id: int,
+        flush: Callable[[], None],
+        release: Callable[[], None] | None,
+        ended: Callable[[EtcdError | None], None],
+    ) -> None:
+        self.download = download
+        self._engine = engine
+        self._stream_id = stream_id
+        self._flush = flush
+        self._release = release
+        self._ended = ended
+        engine.sender.send_framed(stream_id, prefix.pack(0, download.size_bytes))
+        download.attach(self)
+
+    def write(self, part: memoryview) -> bool:
+        self._flush()
+        return self._engine.sender.send_framed(self._stream_id, part)
+
+    @property
+    def queued_bytes(self) -> int:
+        return self._engine.streams.queued_bytes_of(self._stream_id)
+
+    def release(self) -> None:
+        """Free the share now. A client that reads slowly must not keep other calls waiting."""
+        release, self._release = self._release, None
+        if release is not None:
+            release()
+
+    def end(self, error: EtcdError | None) -> None:
+        if not error:
+            self._engine.sender.finish(self._stream_id)
+        elif self._stream_id in self._engine.streams.open:
+            self._engine.sender.reset(self._stream_id, REFUSED_STREAM)
+        self.release()
+        self._ended(error)
+        self._flush()
