@@ -17,6 +17,7 @@ from bench.cases.go_client import GO_CASES, MEAN_GOAL, LoadFailedError
 from bench.cases.lists import LIST_CASES
 from bench.cases.maintenance import MAINTENANCE_CASES
 from bench.cases.queries import QUESTION_CASES
+from bench.cases.quiet import QUIET_CASES
 from bench.cases.streams import LONG_CASES
 from bench.cases.tls import TLS_CASES
 from harness.nodes import servers
@@ -27,6 +28,7 @@ ALL = (
     *CASES,
     *LIST_CASES,
     *FOOTPRINT_CASES,
+    *QUIET_CASES,
     *LONG_CASES,
     *AUTH_CASES,
     *TLS_CASES,

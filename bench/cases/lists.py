@@ -3,11 +3,12 @@
 import statistics
 import time
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final
 
-from bench.cases.basic import BIG_QUOTA, Case, Context, Figures, Goal
+from bench.cases.basic import BIG_QUOTA, MIB, Case, Context, Figures, Goal
 from bench.generator import engine, messages
-from harness.nodes import servers
+from harness.nodes import processes, servers
 from quorate.testing.ports import HOST
 
 KEYS: Final = 20_000
@@ -18,6 +19,9 @@ TXNS_IN_FLIGHT: Final = 4
 PREFIX: Final = b"registry/"
 END: Final = b"registry0"
 REPEATS: Final = 5  # the first answer may be slower than the rest
+LONG_KEYS: Final = 66_000  # 200 MB
+LONG_LISTS: Final = 4
+SAMPLE_S: Final = 0.05
 
 
 def lists(context: Context) -> Figures:
@@ -34,6 +38,26 @@ def lists(context: Context) -> Figures:
         "whole_ms": messages.range_(PREFIX, END),
     }
     return {figure: _median_ms(node, question) for figure, question in questions.items()}
+
+
+def long_lists(context: Context) -> Figures:
+    """The growth of the anonymous memory, and the CPU time, while several clients get a long list at once."""
+    with servers.cluster(context.product, 1, context.parent, BIG_QUOTA) as cluster:
+        cluster.start()
+        (node,) = cluster.nodes
+        _fill(node, KEYS_QUICK if context.quick else LONG_KEYS)
+        cluster.stop()  # memory that the puts have left free would hide the growth
+        cluster.start()
+        time.sleep(context.warmup)
+        before = node.usage()
+        peak_bytes = idle_bytes = processes.anonymous_bytes(node.mark)
+        with ThreadPoolExecutor(LONG_LISTS) as clients:
+            call = (HOST, node.client_port, messages.KV_RANGE, messages.range_(PREFIX, END))
+            downloads = [clients.submit(engine.download, *call) for _ in range(LONG_LISTS)]
+            while wait(downloads, SAMPLE_S).not_done:
+                peak_bytes = max(peak_bytes, processes.anonymous_bytes(node.mark))
+        (_size,) = {download.result() for download in downloads}
+        return {"growth_mib": (peak_bytes - idle_bytes) / MIB, "cpu_s": node.usage().cpu_seconds - before.cpu_seconds}
 
 
 def _fill(node: servers.Node, keys: int) -> None:
@@ -61,5 +85,11 @@ LIST_CASES: Final = (
         "20,000 keys of 3 KB: keys only, and the whole list",
         lists,
         (Goal("keys_only_ms", at_most=0.5), Goal("whole_ms", at_most=1.0)),
+    ),
+    Case(
+        "lists-long",
+        "four lists of 200 MB at once",
+        long_lists,
+        (Goal("growth_mib", at_most=150, own=True), Goal("cpu_s")),
     ),
 )

@@ -48,6 +48,23 @@ def usage(mark: str) -> Usage:
     return Usage(rss, pss, private, cpu)
 
 
+def anonymous_bytes(mark: str) -> int:
+    """The resident memory of all marked processes without mapped files, which the system can drop at any time."""
+    return 1024 * sum(_status(_PROC / str(pid), "RssAnon") for pid in marked(mark))
+
+
+def sleeps(mark: str) -> int:
+    """How often the living threads of all marked processes have gone to sleep."""
+    threads = (thread for pid in marked(mark) for thread in _PROC.glob(f"{pid}/task/*"))
+    return sum(_status(thread, "voluntary_ctxt_switches") for thread in threads)
+
+
+def _status(directory: Path, name: str) -> int:
+    with suppress(OSError, IndexError):
+        return int((directory / "status").read_text().partition(f"\n{name}:")[2].split()[0])
+    return 0
+
+
 def _rollup(pid: int) -> Iterator[tuple[str, int]]:
     for line in (_PROC / str(pid) / "smaps_rollup").read_text().splitlines()[1:]:
         name, kilobytes, *_ = line.split()
