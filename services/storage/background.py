@@ -80,7 +80,7 @@ class Background:
         except DiskFull as finding:
             commits.on_disk_full(finding)
             return False
-        commits.mark_dirty()
+        commits.hasten()
         if compaction.wants_commit:
             began = system.clock.perf_counter()
             commits.commit()

@@ -1,4 +1,8 @@
-"""Decides when rows are written: when there are many, when the loop is idle, or after a short time at the latest.
+"""Decides when rows are written.
+
+The log holds every change, and a read in a thread commits first. So a few changes can wait for a second, and a quiet
+member writes one transaction for all of them. A commit is *urgent* if the transaction would grow long, or if something
+depends on the file. It then follows at the next pause of the loop, or after a short time at the latest.
 
 Then a checkpoint takes the WAL into the database, so that the log can be truncated up to that point. A running
 checkpoint ends sooner, and covers the whole WAL, if nothing is added meanwhile. So commits wait for it as long as
@@ -21,7 +25,11 @@ from quorate.storage.machine.state import State
 from quorate.storage.reports import EventPublisher
 
 COMMIT_ROWS: Final = 500  # number of rows that justifies a transaction: one to two milliseconds of writing
-COMMIT_S_MAX: Final = 0.05  # upper limit for the delay, so that little is replayed after a crash
+COMMIT_S: Final = 1.0  # a commit that is not urgent follows in the first turn after this time
+URGENT_S_MAX: Final = 0.05  # the longest delay of an urgent one
+URGENT_COMMANDS: Final = 100  # applied since the last commit; leases, users and the v2 API have rows of their own
+URGENT_BYTES: Final = 1 << 20  # of pending rows
+URGENT_LEFT_BYTES: Final = 16 << 20  # under the quota; only a commit shows how much space the rows take
 DISK_FULL_S: Final = 1.0
 CHECKPOINT_S: Final = 30.0  # so that the log of an idle member can be truncated, too
 
@@ -29,9 +37,15 @@ CHECKPOINT_S: Final = 30.0  # so that the log of an idle member can be truncated
 class Commits:
     """Writes the pending rows. `refuse` rejects the waiting requests that need disk space when there is none."""
 
-    def __init__(self, state: State, publisher: EventPublisher, refuse: Callable[[], None], log: Log) -> None:
+    def __init__(
+        self, state: State, publisher: EventPublisher, refuse: Callable[[], None], log: Log, *, is_backed_up: bool
+    ) -> None:
+        """The backup process dates a change by its appearance in the file. With it, each commit is urgent."""
+        self.commands = 0  # applied since the last commit
         self.dirty_since = 0.0  # when the oldest pending row was noted; 0 if there is none
         self.again_at = 0.0  # earliest time of the next attempt after the disk was full
+        self._is_backed_up = is_backed_up
+        self._is_hastened = False
         self._state = state
         self._publisher = publisher
         self._refuse = refuse
@@ -47,6 +61,24 @@ class Commits:
         """There is something to write."""
         self.dirty_since = self.dirty_since or self._state.now
 
+    def hasten(self) -> None:
+        """There is something to write, and its commit is urgent."""
+        self.mark_dirty()
+        self._is_hastened = True
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether there is something to write that should not wait for COMMIT_S."""
+        state = self._state
+        return bool(self.dirty_since) and (
+            self._is_backed_up
+            or self._is_hastened
+            or self.commands >= URGENT_COMMANDS
+            or state.database.pending_bytes >= URGENT_BYTES
+            or state.space.left_bytes < URGENT_LEFT_BYTES
+            or state.space.disk_is_full
+        )
+
     def write_if_due(self, now: float) -> bool:
         """Called once a turn: commit if it is time, then start or finish a checkpoint.
 
@@ -54,8 +86,14 @@ class Commits:
         """
         database = self._state.database
         commits = database.commits
-        if self.dirty_since and (len(database.pending) >= COMMIT_ROWS or now - self.dirty_since > COMMIT_S_MAX):
-            self.maybe_commit()
+        if self.dirty_since:
+            waited_s = now - self.dirty_since
+            if (
+                len(database.pending) >= COMMIT_ROWS
+                or waited_s > COMMIT_S
+                or (waited_s > URGENT_S_MAX and self.is_urgent)
+            ):
+                self.maybe_commit()
         if self._full_disk.is_active:
             self._full_disk.tick(now)
             if not self.dirty_since and now >= self.again_at:
@@ -92,6 +130,8 @@ class Commits:
             if self._full_disk.is_active:
                 self._full_disk.report_success(self._state.now)
         self.dirty_since = 0.0
+        self.commands = 0
+        self._is_hastened = False
         return True
 
     def on_disk_full(self, finding: DiskFull) -> None:

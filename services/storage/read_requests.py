@@ -62,8 +62,10 @@ Answer = bytes | OutOfSpace | Deferred | Defragment | Compacting | Wait
 class ReadHandler:
     """Answers chunks of reads. Results are in order; a Deferred stands in the place of a later answer."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, commit: Callable[[], None] = lambda: None) -> None:
+        """`commit` writes the pending rows, if it can do so without a wait."""
         self._state = state
+        self._commit = commit
         self._store = state.store
         self._headers = state.headers
         self._explorer = Explorer(state)
@@ -302,7 +304,8 @@ class ReadHandler:
     # --- maintenance -------------------------------------------------------------------------------------------------
 
     def status(self, _body: bytes) -> bytes:
-        """The fields of Status that storage knows."""
+        """The fields of Status that storage knows. The sizes include the changes so far."""
+        self._commit()
         database = self._store.database
         response = rpc_pb2.StatusResponse(
             dbSize=database.size_bytes,

@@ -23,7 +23,7 @@ from quorate.node.process.late_metrics import LateMetrics
 from quorate.node.settings.config import Config
 from quorate.storage.answers import Answers
 from quorate.storage.background import Background
-from quorate.storage.commits import Commits
+from quorate.storage.commits import URGENT_S_MAX, Commits
 from quorate.storage.db import schema
 from quorate.storage.db.database import DiskFull
 from quorate.storage.db.schema import DamagedDatabase
@@ -62,7 +62,7 @@ from quorate.wire.versions import cluster_version_in
 from quorate.wire.watching import STORAGE_TO_WATCH_HELLO, unpack_history_read
 
 MEBIBYTE: Final = 1024 * 1024
-QUIET_MS: Final = 20  # silence after which pending rows are written; a client that waits for each answer is faster
+QUIET_MS: Final = 20  # silence after which an urgent commit follows; a client that waits for each answer is faster
 BACKGROUND_MS: Final = 5  # between two checks whether a checkpoint or the pause after a slice has ended
 RETRY_MS: Final = 1  # a channel is full; retry soon
 IDLE_MS: Final = 500
@@ -132,13 +132,13 @@ class Service:
         self._watch = endpoint.connect(Address(Part.WATCH), self._hello_to_watch)
 
         self.applier = Applier(state)
-        self.reads = ReadHandler(state)
+        self.reads = ReadHandler(state, self._commit_within_turn)
         self.compaction = Compaction(state.store)
         self.vacuum = Vacuum(state.database)
         self.proposer = Proposer.configured(state, config, log)
         self.answers = Answers(endpoint, self.readers, self.vacuum, state.v2.waits)
         self.publisher = EventPublisher(state, self._watch)
-        self.commits = Commits(state, self.publisher, self._on_disk_full, log)
+        self.commits = Commits(state, self.publisher, self._on_disk_full, log, is_backed_up=bool(config.backup_to))
         self.snapshots = SnapshotRequests(state, self.readers, self._consensus, log)
         self.background = Background(state, self.commits, self.readers, self.vacuum, self.compaction, self.answers)
         self._own_requests = OwnRequests(self.proposer, state.headers, endpoint.incarnation, self._consensus)
@@ -205,7 +205,7 @@ class Service:
         if self.background.advance(bool(batches)) or has_news or self.is_stopping or (flushed and self.answers.is_late):
             return
         self._is_quiet = not self._poller.wait(min(wait_ms, self._patience_ms(flushed)))
-        if self._is_quiet and self.commits.dirty_since:
+        if self._is_quiet and self.commits.is_urgent:
             self.commits.maybe_commit()
 
     def close(self) -> None:
@@ -223,7 +223,13 @@ class Service:
         if database.checkpoint_is_running:
             return BACKGROUND_MS
         is_unreported = database.marks.applied_index != self._position.applied_index
-        return QUIET_MS if self.commits.dirty_since or is_unreported else IDLE_MS
+        return QUIET_MS if self.commits.is_urgent or is_unreported else IDLE_MS
+
+    def _commit_within_turn(self) -> None:
+        if self.state.is_dirty and not self.state.database.checkpoint_is_running:
+            self.publisher.publish(self.state.now)
+            self.commits.mark_dirty()
+            self.commits.maybe_commit()
 
     def _on_disk_full(self) -> None:
         self.vacuum.give_up()
@@ -271,7 +277,7 @@ class Service:
                         self._answer(body)
                 case Kind.LOCAL:
                     if self._started and self.state.database.marks.applied_index >= self._current_from:
-                        self._answer(body)
+                        self._answer_locally(body)
                     else:
                         self._held.append(body)
                 case Kind.DIRECT_READ:
@@ -325,6 +331,19 @@ class Service:
             else:
                 self.answers.reply(chunk.origin, chunk.number, self.reads.chunk(chunk))
 
+    def _answer_locally(self, body: bytes) -> None:
+        """Answer serializable reads. The rows that they show become urgent.
+
+        The log records the commit index with a delay. If consensus crashes too, only the file keeps the next such read
+        from going back.
+        """
+        commits = self.commits
+        if self.state.is_dirty:
+            commits.hasten()
+            if self.state.now - commits.dirty_since > URGENT_S_MAX:
+                self._commit_within_turn()
+        self._answer(body)
+
     def _answer_directly(self, worker: Channel, body: bytes) -> None:
         if self._direct_reads.are_allowed(self.state.database.marks.applied_index):
             self._answer(body)
@@ -343,7 +362,7 @@ class Service:
         if self._started and self.state.database.marks.applied_index >= self._current_from:
             held, self._held = self._held, []
             for body in held:
-                self._answer(body)
+                self._answer_locally(body)
 
     def _apply(self, body: bytes) -> None:
         index, term, kind = ENTRY.unpack_from(body)
@@ -361,6 +380,7 @@ class Service:
             try:
                 for chunk in chunks_of(body[ENTRY.size :]):
                     results = self.applier.chunk(chunk)
+                    self.commits.commands += chunk.size
                     if self.state.auth.epoch != self._workers.auth_epoch:
                         self._workers.report_auth()
                     if self.applier.is_awaited:

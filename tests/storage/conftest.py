@@ -9,11 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from quorate.storage import commits
 from tests.storage.ring import Ring
 
 
 @pytest.fixture
-def ring() -> Iterator[Ring]:
+def ring(monkeypatch: pytest.MonkeyPatch) -> Iterator[Ring]:
+    monkeypatch.setattr(commits, "COMMIT_S", 0.02)  # many tests wait for a commit
     directory = Path(tempfile.mkdtemp())
     made = Ring(directory)
     try:

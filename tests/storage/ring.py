@@ -62,6 +62,7 @@ class Ring:
         self.compaction = ("periodic", "0")
         self.corrupt_check_ms = 0
         self.defrag_megabytes = 0
+        self.backup_to = ""
         self.start_storage()
         self.consensus = self.neighbour(Address(Part.CONSENSUS))
         self.watch = self.neighbour(Address(Part.WATCH))
@@ -77,6 +78,7 @@ class Ring:
         settings = SimpleNamespace(
             election_timeout=1000,
             api_workers=1,
+            backup_to=self.backup_to,
             auto_compaction_mode=self.compaction[0],
             auto_compaction_retention=self.compaction[1],
             corrupt_check_time=self.corrupt_check_ms,
