@@ -129,10 +129,12 @@ class Maintenance:
         return StatusResponse(dbSize=size_bytes, dbSizeInUse=size_bytes).SerializeToString()
 
     def _composed(self, shares: list[bytes]) -> bytes:
-        """Merge the answers of storage and consensus, which set different fields. Add an error without a leader."""
+        """Merge the answers of storage and consensus. Add an error without a leader."""
         status = StatusResponse(version=self._version)
         for share in shares:
+            applied_index = status.raftAppliedIndex
             status.MergeFromString(share)
+            status.raftAppliedIndex = max(status.raftAppliedIndex, applied_index)  # consensus learns it later
         status.errors.extend(map(board.hang_message, self._ring.hung))
         status.errors.extend(board.down_message(each) for each in board.down() if each not in board.OPTIONAL)
         status.downgradeInfo.SetInParent()  # always sent since etcd 3.6; Go clients read its fields
