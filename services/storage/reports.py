@@ -13,20 +13,26 @@ from quorate.wire.sockets import Address, Channel, Endpoint
 from quorate.wire.watching import WATCH_NEEDS
 
 REPORT_ENTRIES: Final = 64  # a report is due after so many entries
-REPORT_S: Final = 0.05  # or after this time, which is far below an election timeout
+REPORT_BYTES: Final = 1 << 20  # or so many bytes, an eighth of what consensus sends without a report
+REPORT_S: Final = 0.05  # or after this time and the slack
+SLACK_SHARE: Final = 0.1  # of an election timeout, after which consensus takes silence for a standstill
+SLACK_S_MAX: Final = 0.1
 IDLE_PUBLISH_S: Final = 0.05  # interval of revision updates while no watcher waits; changes are not sent then
 
 
 class PositionReports:
     """Decides when the connected consensus process learns the applied and the durable index. Pure.
 
-    A report costs as much as ten puts, so it waits for a quiet moment. A busy storage must report too, and an idle one
-    repeats its report: consensus takes silence for a standstill, and then gives up the leadership.
+    No client waits for a report, and it wakes two processes. So it waits for a pause that is longer by a slack than
+    that for a commit. A busy storage must report too, and an idle one repeats its report: consensus takes silence for a
+    standstill, and then gives up the leadership.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, election_timeout_s: float) -> None:
         self.applied_index = 0
         self.durable_index = 0
+        self.entry_bytes = 0  # applied since the last report
+        self.slack_s = min(SLACK_S_MAX, SLACK_SHARE * election_timeout_s)
         self._due_at = -inf
 
     def is_due(self, applied_index: int, durable_index: int, now: float, is_quiet: bool) -> bool:
@@ -34,10 +40,12 @@ class PositionReports:
         if durable_index == self.durable_index and now < self._due_at:
             if applied_index == self.applied_index:
                 return False
-            if not is_quiet and applied_index - self.applied_index < REPORT_ENTRIES:
-                self._due_at = min(self._due_at, now + REPORT_S)
+            is_little = applied_index - self.applied_index < REPORT_ENTRIES and self.entry_bytes < REPORT_BYTES
+            if is_little and not is_quiet:
+                self._due_at = min(self._due_at, now + REPORT_S + self.slack_s)
                 return False
         self.applied_index, self.durable_index, self._due_at = applied_index, durable_index, now + APPLIED_AGAIN_S
+        self.entry_bytes = 0
         return True
 
 

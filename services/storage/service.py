@@ -143,7 +143,7 @@ class Service:
         self.background = Background(state, self.commits, self.readers, self.vacuum, self.compaction, self.answers)
         self._own_requests = OwnRequests(self.proposer, state.headers, endpoint.incarnation, self._consensus)
         self._direct_reads = DirectReads(self._consensus)
-        self._position = PositionReports()
+        self._position = PositionReports(config.election_timeout / 1000)
         self._metrics = LateMetrics("quorate.storage.metrics", self._collector, self._poller.wake)
         if self.vacuum.request_at_start(config.bootstrap_defrag_threshold_megabytes * MEBIBYTE):
             log.info("defragmenting after the start", size_bytes=state.database.size_bytes)
@@ -222,8 +222,11 @@ class Service:
             return BACKGROUND_MS if self.commits.dirty_since else RETRY_MS
         if database.checkpoint_is_running:
             return BACKGROUND_MS
-        is_unreported = database.marks.applied_index != self._position.applied_index
-        return QUIET_MS if self.commits.is_urgent or is_unreported else IDLE_MS
+        if self.commits.is_urgent:
+            return QUIET_MS
+        if database.marks.applied_index != self._position.applied_index:
+            return QUIET_MS + int(1000 * self._position.slack_s)
+        return IDLE_MS
 
     def _commit_within_turn(self) -> None:
         if self.state.is_dirty and not self.state.database.checkpoint_is_running:
@@ -259,7 +262,7 @@ class Service:
         self._log.debug("met a neighbour", neighbour=str(channel.peer))
         if channel is self._consensus:
             self._started = False
-            self._position = PositionReports()
+            self._position = PositionReports(self._config.election_timeout / 1000)
         elif channel.peer.part is Part.API:
             self._workers.on_connected(channel, self._direct_reads.is_given)
             self.answers.on_connected(channel)
@@ -372,6 +375,7 @@ class Service:
         if index <= marks.applied_index:
             return
         assert index == marks.applied_index + 1, f"entry {index} follows {marks.applied_index}"
+        self._position.entry_bytes += len(body)
         self.state.headers.reach_term(term)
         if index >= self.state.lineage.due_index:
             self.state.lineage.note(self.state.headers.cluster_id, index, body[ENTRY.size :], kind)

@@ -23,11 +23,11 @@ def never_by_time(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def put_and_pause(ring: Ring, key: bytes = b"key") -> None:
-    """Apply a put, and let the loop wait once without input."""
+    """Apply a put, and let the loop wait without input."""
     ring.entry(put(key, b"the value"))
     ring.results()
-    ring.service.turn(1)
-    ring.until(lambda: ring.service._is_quiet)
+    for _ in range(5):
+        ring.service.turn(1)
 
 
 def index_in_file(ring: Ring) -> int:
