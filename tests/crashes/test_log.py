@@ -180,6 +180,7 @@ def holds(log: Wal, model: Model) -> bool:
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small segments, and prepare the next one at once, so that a seed always gives the same operations."""
     monkeypatch.setattr(wal, "STATE_RESERVE_BYTES", 1024)
+    monkeypatch.setattr(wal, "LARGE_BATCH_BYTES", 2000)  # some segments are filled with zeros, others not
     monkeypatch.setattr(segments, "ZEROS", bytes(SEGMENT_BYTES))
 
     def prepare(store: segments.SegmentStore) -> None:

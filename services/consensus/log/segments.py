@@ -81,13 +81,15 @@ class Segment:
 class SegmentStore:
     """Creates segments. One is prepared in advance, so that the log never waits for the allocation of disk space.
 
-    A prepared file is filled with zeros. Appending then changes no metadata and costs one write and one barrier.
+    A prepared file is filled with zeros. Appending then changes no metadata and costs one write and one barrier. For
+    large batches the zeros cost more than they save, and the space is only allocated. It reads as zeros as well.
     """
 
     def __init__(self, directory: Path, segment_bytes: int) -> None:
         assert segment_bytes > HEADER_BYTES
         self.directory = directory
         self.segment_bytes = segment_bytes
+        self.expects_large_batches = False  # in the next segment that is prepared
         self._spare = directory / SPARE
         self._ready = self._has_spare()
         self._worker: threading.Thread | None = None
@@ -162,10 +164,8 @@ class SegmentStore:
             descriptor = system.disk.open(unfinished, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
             try:
                 system.disk.posix_fallocate(descriptor, 0, self.segment_bytes)
-                for offset in range(0, self.segment_bytes, len(ZEROS)):
-                    if offset and not offset % SYNCED_BYTES:
-                        system.disk.fsync(descriptor)
-                    system.disk.pwrite(descriptor, ZEROS[: self.segment_bytes - offset], offset)
+                if not self.expects_large_batches:
+                    self._write_zeros(descriptor)
                 system.disk.fsync(descriptor)
             finally:
                 system.disk.close(descriptor)
@@ -177,3 +177,9 @@ class SegmentStore:
             raise
         self.failure = None
         self._ready = True
+
+    def _write_zeros(self, descriptor: int) -> None:
+        for offset in range(0, self.segment_bytes, len(ZEROS)):
+            if offset and not offset % SYNCED_BYTES:
+                system.disk.fsync(descriptor)
+            system.disk.pwrite(descriptor, ZEROS[: self.segment_bytes - offset], offset)

@@ -45,6 +45,7 @@ from quorate.wire import system
 log = logs.named("wal")
 
 SEGMENT_BYTES: Final = 64 * 1024 * 1024
+LARGE_BATCH_BYTES: Final = 64 * 1024  # mean size from which the next segment is not filled with zeros
 PAGE_BYTES: Final = 4096  # unit of unreadable areas on a disk
 # The last part of a segment is reserved for hard state, so that a member can vote while the disk is full.
 STATE_RESERVE_BYTES: Final = 64 * 1024
@@ -318,6 +319,9 @@ class Wal:
             if not is_full(error):
                 raise
             raise NoSpace(f"no room for a further log segment in {self.directory}: {error.strerror}") from error
+        if not reset:
+            batches = self._batch - self._segments[self._seq].header.batch
+            self._store.expects_large_batches = self._offset >= max(1, batches) * LARGE_BATCH_BYTES
         self._seq += 1
         self._segments[self._seq] = segment
         self._offset = HEADER_BYTES

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.consensus.log.segments import DirectoryInUse, segment_paths
+from quorate.consensus.log.segments import DirectoryInUse, SegmentStore, segment_paths
 from quorate.consensus.log.space import LogSpace
 from quorate.consensus.log.wal import NoSpace, Wal
 from quorate.consensus.log.wal_format import HEADER_BYTES, DamagedLog
@@ -24,6 +24,32 @@ def content(wal: Wal) -> list[Entry]:
 
 def crash(wal: Wal) -> None:
     wal.abandon()
+
+
+def test_a_segment_is_filled_with_zeros_unless_the_last_one_had_large_batches(tmp_path: Path, monkeypatch) -> None:
+    filled: list[int] = []
+    write_zeros = SegmentStore._write_zeros
+    monkeypatch.setattr(SegmentStore, "_write_zeros", lambda *given: (filled.append(1), write_zeros(*given)))
+    wal = Wal.create(tmp_path, 7, 9, 8 * SEGMENT_BYTES, fsync=False)
+    written: list[Entry] = []
+
+    def fills_after(size: int) -> bool:
+        """Write one segment of such batches. Whether the spare that is prepared after it is filled with zeros."""
+        wal._store.close()
+        filled.clear()
+        segments = len(segment_paths(tmp_path))
+        while len(segment_paths(tmp_path)) == segments:
+            written.extend(entries(len(written) + 1, len(written) + 1, size=size))
+            wal.append(written[-1:], HardState(1, 9, 0))
+        wal._store.close()
+        assert 8 * SEGMENT_BYTES == (tmp_path / "spare.tmp").stat().st_size
+        return bool(filled)
+
+    assert [True, False, False, True] == [fills_after(size) for size in (8000, 100_000, 100_000, 8000)]
+    crash(wal)
+    wal = Wal.recover(tmp_path, 8 * SEGMENT_BYTES, fsync=False)
+    assert written == content(wal)
+    wal.close()
 
 
 def test_a_restart_finds_entries_and_hard_state(tmp_path: Path) -> None:
