@@ -16,7 +16,7 @@ import pytest
 
 from harness.simulation.bugs import answers, log, rights, storage
 from harness.simulation.bugs import sick_members as sick
-from harness.simulation.whole.plan import WIDE, Links, Plan, Visitor, draw, with_users
+from harness.simulation.whole.plan import PROMPT, WIDE, Links, Plan, Visitor, draw, with_users
 from harness.simulation.whole.run import Outcome, run
 from harness.simulation.whole.system import world
 from harness.simulation.whole.system.world import MS, SECOND
@@ -64,6 +64,7 @@ def plan_of(bug: Bug, seed: int) -> Plan:
     plan = plan.without(
         visitors=visitors, nodes=bug.nodes or plan.nodes, links=bug.links, lease_ttl=lease_ttl, rest=SECOND
     )
+    plan = plan.without(constants={**plan.constants, **PROMPT})  # the known seeds depend on these times
     if bug.catchup_entries:
         plan = plan.without(knobs={**plan.knobs, "catchup_entries": bug.catchup_entries})
     if bug.is_far:

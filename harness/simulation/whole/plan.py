@@ -70,6 +70,8 @@ class Links(NamedTuple):
 
 
 WIDE = Links()
+# Storage commits and reports at its first pause, as with the continuous backup.
+PROMPT = {"URGENT_COMMANDS": 0, "SLACK_SHARE": 0.0}
 
 
 @dataclass(frozen=True, slots=True)

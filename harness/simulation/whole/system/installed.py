@@ -83,7 +83,9 @@ KNOBS: dict[str, object] = {
     "CHECKPOINT_WAL_BYTES": database,
     "SLICE_RECORDS": compaction,
     "COMMIT_ROWS": commits,
+    "URGENT_COMMANDS": commits,
     "REPORT_ENTRIES": reports,
+    "SLACK_SHARE": reports,
     "SNAPSHOT_LIFETIME_S": snapshots,
     "IS_ON": express,
 }
