@@ -35,7 +35,7 @@ from quorate.consensus.start.bootstrap import Start
 from quorate.consensus.start.new_cluster import TERMS_APART_MAX
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET, SEGMENT_VARIABLE
-from quorate.node.process import lifecycle, memory
+from quorate.node.process import board, lifecycle, memory
 from quorate.node.process.late_metrics import LateMetrics
 from quorate.node.process.lifecycle import OperatorError, StartAgain
 from quorate.node.settings import flags
@@ -77,7 +77,7 @@ class Process:
         self._peers = Peers(loop, settings, known, started, lambda: self.member.driver, self.removed.set)
         self.round_trips = RoundTrips(self._peers)
         self._metrics = LateMetrics("quorate.consensus.metrics", self._collector, self._wake)
-        host = Host(self.removed.set, self._read_metrics, self._traffic)
+        host = Host(self.removed.set, self._read_metrics, self._traffic, board.delivered())
         rng = random.Random(start.meta.member_id ^ system.clock.time_ns())  # noqa: S311 - no secret
         self.member: LocalMember = LocalMember(config, start, endpoint, self._peers, host, rng)
         self._receiver = SnapshotReceiver(loop, config.database_path.parent, self._install)

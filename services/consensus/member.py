@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, MutableSequence
 from functools import partial
 from typing import NamedTuple
 
@@ -40,6 +40,7 @@ class Host(NamedTuple):
     on_removed: Callable[[], None] = lambda: None
     read_metrics: Callable[[Callable[[bytes], None]], None] = lambda answer: answer(b"")  # answers now or later
     traffic: Callable[[], str] = str  # JSON for the v2 API
+    delivered: MutableSequence[int] | None = None  # `board.delivered`
 
 
 def recover(config: Config, start: Start, rng: random.Random) -> tuple[RaftCore, KnownMembers]:
@@ -80,9 +81,8 @@ class LocalMember:
         directory = start.wal.directory
         is_recovering = (directory / lost_log.MARK).exists()
         origin = Origin(start.begins_history, start.is_new, config.database_path.with_name(RESTORED_FROM).exists())
-        disk = Disk(
-            start.wal, start.meta, start.meta_files, config.database_path.parent, start.is_new, is_recovering, origin
-        )
+        files = start.wal, start.meta, start.meta_files, config.database_path.parent
+        disk = Disk(*files, start.is_new, is_recovering, origin, host.delivered)
         times = Times(config.heartbeat_interval / 1000, config.election_timeout / 1000)
         core, members = recover(config, start, rng)
         self.driver = driver = Driver(

@@ -23,7 +23,7 @@ from quorate.node.process.late_metrics import LateMetrics
 from quorate.node.settings.config import Config
 from quorate.storage.answers import Answers
 from quorate.storage.background import Background
-from quorate.storage.commits import URGENT_S_MAX, Commits
+from quorate.storage.commits import Commits
 from quorate.storage.db import schema
 from quorate.storage.db.database import DiskFull
 from quorate.storage.db.schema import DamagedDatabase
@@ -117,7 +117,7 @@ class Service:
         self._is_known_whole = False  # the content of the quarantine has been replaced
         self._is_quiet = False  # nothing arrived during the last wait
         self._started = False  # START was received: entries and reads are valid
-        self._current_from = 0  # commit index at START: below it, clients could see the state go back
+        self._current_from = 0  # from START: below this index, clients could see the state go back
         self._held: list[bytes] = []  # local reads that wait for it; the api workers limit their number
         self._role: Role | None = None
         self._tokens_checked = state.now
@@ -280,7 +280,7 @@ class Service:
                         self._answer(body)
                 case Kind.LOCAL:
                     if self._started and self.state.database.marks.applied_index >= self._current_from:
-                        self._answer_locally(body)
+                        self._answer(body)
                     else:
                         self._held.append(body)
                 case Kind.DIRECT_READ:
@@ -334,19 +334,6 @@ class Service:
             else:
                 self.answers.reply(chunk.origin, chunk.number, self.reads.chunk(chunk))
 
-    def _answer_locally(self, body: bytes) -> None:
-        """Answer serializable reads. The rows that they show become urgent.
-
-        The log records the commit index with a delay. If consensus crashes too, only the file keeps the next such read
-        from going back.
-        """
-        commits = self.commits
-        if self.state.is_dirty:
-            commits.hasten()
-            if self.state.now - commits.dirty_since > URGENT_S_MAX:
-                self._commit_within_turn()
-        self._answer(body)
-
     def _answer_directly(self, worker: Channel, body: bytes) -> None:
         if self._direct_reads.are_allowed(self.state.database.marks.applied_index):
             self._answer(body)
@@ -365,7 +352,7 @@ class Service:
         if self._started and self.state.database.marks.applied_index >= self._current_from:
             held, self._held = self._held, []
             for body in held:
-                self._answer_locally(body)
+                self._answer(body)
 
     def _apply(self, body: bytes) -> None:
         index, term, kind = ENTRY.unpack_from(body)

@@ -340,7 +340,9 @@ def _unpack_results(body: bytes) -> tuple[int, int, int, list[tuple[int, bytes]]
 # --- consensus and storage -------------------------------------------------------------------------------------------
 
 ENTRY: Final = Struct("<QQB")  # log index, term, EntryKind; the payload follows
-START: Final = Struct("<QQQQ")  # cluster id, member id, log index of the first ENTRY that follows, current commit index
+START: Final = Struct(
+    "<QQQQ"
+)  # cluster id, member id, index of the first ENTRY that follows, newest index known committed
 # If the hello had a STORAGE_LINEAGE, the cluster version before the first ENTRY follows START, as UTF-8.
 APPLIED: Final = Struct("<QQ")  # applied index, durable applied index (committed to the database and synced)
 APPLIED_AGAIN_S: Final = 0.45  # an unchanged position is repeated in the first turn after this time, as a sign of life

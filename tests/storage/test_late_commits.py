@@ -65,7 +65,6 @@ URGENT: dict[str, Callable[[Ring], None]] = {
         pack_command(Op.COMPACT, rpc_pb2.CompactionRequest(revision=2).SerializeToString())
     ),
     "little space under the quota": lambda ring: setattr(ring.state.space, "quota_bytes", commits.URGENT_LEFT_BYTES),
-    "a serializable read": lambda ring: ring.read(get(b"key"), kind=Kind.LOCAL),
     "a full disk": lambda ring: ring.state.space.on_disk_full(),
 }
 
@@ -76,16 +75,6 @@ def test_a_commit_is_urgent_after(reason: str, ring: Ring) -> None:
     assert 0 == index_in_file(ring)
     URGENT[reason](ring)
     ring.until(lambda: index_in_file(ring) == ring.index)
-
-
-def test_rows_that_have_waited_are_written_before_a_serializable_read_shows_them(ring: Ring, monkeypatch) -> None:
-    put_and_pause(ring)
-    ring.service.commits.dirty_since -= 2 * commits.URGENT_S_MAX
-    seen: list[int] = []
-    monkeypatch.setattr(ring.service.answers, "reply", lambda *_: seen.append(index_in_file(ring)))
-    ring.read(get(b"key"), kind=Kind.LOCAL)
-    ring.until(lambda: seen)
-    assert [1] == seen
 
 
 def test_each_commit_is_urgent_for_the_continuous_backup(ring: Ring) -> None:

@@ -125,7 +125,8 @@ class ConsensusHost:
         cluster.ledger.watch_log(node, start.wal)
         endpoint = Endpoint(node.config.run_path, Address(Part.CONSENSUS))
         network, rng = cluster.network.seen_from(node), random.Random(process.rng.getrandbits(48))
-        self.member = LocalMember(node.config, start, endpoint, network, Host(self._removed), rng, node.level)
+        host = Host(self._removed, delivered=node.delivered)
+        self.member = LocalMember(node.config, start, endpoint, network, host, rng, node.level)
         driver = self.driver = self.member.driver
         core = driver.core._state
         links = cluster.plan.links
@@ -459,6 +460,7 @@ class SimNode:
         self.is_gone = False  # removed from the cluster
         self.down_until = 0
         self.configure()
+        self.delivered = [0]  # the word of the node's board
         self.consensus = ConsensusHost(self)
         self.storage = StorageHost(self)
         self.watch = WatchHost(self)
@@ -494,6 +496,7 @@ class SimNode:
         """Like `crash`, but also while other faults are suspended."""
         self.down_until = self.cluster.world.now + back_after
         self._had_power_loss = power
+        self.delivered = [0]
         for host in self.hosts:
             host.process.end(None)
         if power:

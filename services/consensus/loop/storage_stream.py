@@ -15,7 +15,7 @@ fit the log, too.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, MutableSequence, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -57,6 +57,7 @@ class Disk(NamedTuple):
     is_new: bool  # this process created the log
     is_recovering: bool  # the log replaces a damaged one
     origin: Origin = Origin(False, False, False)
+    delivered: MutableSequence[int] | None = None  # `board.delivered`, which outlives this process
 
 
 class StorageStream:
@@ -92,6 +93,7 @@ class StorageStream:
         self._is_own = False  # the lineage was compared with the log, and fits
         self._applied = Applied(0, 0)  # last entry of the database, as storage reported it when it connected
         self._disk = disk
+        self._ever_delivered = disk.delivered or [0]
         self._core = core
         self._meta = meta
         self._members = members
@@ -114,6 +116,7 @@ class StorageStream:
         for index, term, kind, payload in committed:
             send(Kind.ENTRY, ENTRY.pack(index, term, _KIND_OF[kind]), payload)
         self.delivered_index = committed[-1].index
+        self._ever_delivered[0] = max(self._ever_delivered[0], self.delivered_index)
         if committed[0].index <= self.applied_index:  # storage ran on during our restart and skips these
             self._core.on_applied(min(self.applied_index, self.delivered_index))
 
@@ -169,8 +172,11 @@ class StorageStream:
         delete_received(self._disk.snapshots_path, start)
         meta = self._meta()
         version = b"" if self._lineage is None else self._members.version_at(start).encode()
+        # Storage holds serializable reads until this index, so that they never go back. The commit index alone is too
+        # low after a crash of both processes, because the log records it late.
+        current = max(core.commit_index, min(self._ever_delivered[0], core.last_index))
         self.channel.send(
-            Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, start + 1, core.commit_index), version
+            Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, start + 1, current), version
         )
 
     def recall_commit(self) -> None:

@@ -1,4 +1,4 @@
-"""One page of memory that the processes of a node share: their starts, their hangs, and whether the member joined.
+"""One page of memory that the processes of a node share: their starts and hangs, and how far the member has come.
 
 Supervisor creates the page and the services inherit its descriptor. So it lives exactly as long as the node, survives
 the restart of a service, and needs neither a disk nor a socket. Each fact is one byte or one aligned word, which needs
@@ -13,8 +13,9 @@ from __future__ import annotations
 
 import mmap
 import os
+from collections.abc import MutableSequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, cast
 
 from quorate.node.places import BOARD_VARIABLE
 from quorate.wire import system
@@ -34,6 +35,7 @@ PROGRAMS: Final = (
 )
 
 _SILENT, _BEATING, _HUNG = 0, 1, 2  # the byte at the offset of a slot; the service writes only _BEATING
+_DELIVERED_AT: Final = 128  # eight bytes
 _JOINED_AT: Final = 255
 _PIDS_AT: Final = 256  # a word for each slot: the process that beats in it
 _STARTS_AT: Final = 1024  # a word for each slot: the number of processes that have beaten in it
@@ -149,6 +151,11 @@ def down_message(program: str) -> str:
 def hang_message(program: str) -> str:
     """The sentence about a hanging program, for the status and the probes."""
     return f"quorate: the {program} process {HANGS}"
+
+
+def delivered() -> MutableSequence[int]:
+    """One number: the newest log index that any consensus process of this node has sent to storage."""
+    return cast("MutableSequence[int]", memoryview(_board.page)[_DELIVERED_AT : _DELIVERED_AT + 8].cast("Q"))
 
 
 def has_joined() -> bool:
