@@ -6,7 +6,9 @@ backup grows. Each founder then restores into a draft and *offers* the name of i
 cluster that it would found. It starts on the draft once all founders offer the same.
 
 A member whose flags do not describe the backup's cluster had joined it later. It only answers, and joins again.
-The founders do without a minority of such members, which had replaced founders.
+The founders do without a minority of such members, which had replaced founders. A member that had left the cluster is
+no founder either. So two groups never both restore: flags with the backup's cluster id give one group, and every
+other group lists all members of the backup, and needs the consent of each founder among them.
 
 A member that finds a running peer restores nothing. It starts as an added member does, which can never be elected on
 its empty log, and gets its data from the leader.
@@ -54,6 +56,10 @@ ROUND_S: Final = 0.3
 SEARCH_S: Final = 2.0  # between two looks at the target
 QUIET_S_MAX: Final = 60.0  # in which the backup must not grow; otherwise somewhat more than between two idle pieces
 BY_HAND: Final = "restore the right one with `quorateutl restore --history`"
+NO_FOUNDER: Final = (
+    "no member's flags describe the backup's cluster: start all members once without --join, and with an "
+    "--initial-cluster that lists all of them"
+)
 
 Urls = tuple[str, ...]  # of one member
 
@@ -125,9 +131,10 @@ def find(archive: Archive, config: Config, cluster_id: int) -> Found:
         raise OperatorError(f"{head.member} wrote the backup and may have data, but is not listed: {BY_HAND}")
     _, segment = Restoration(archive, Point(), head.history).choose()
     has_all = bool(head.peers) and relatives.urls_of(head.peers) <= urls and not config.join
-    return Found(
-        segment.last.name, (*head.peers, *segment.last.peers), cluster_of(head.history) == cluster_id or has_all
-    )
+    own = {*config.initial_advertise_peer_urls, *config.initial_members.get(config.name, ())}
+    has_left = bool(head.peers) and relatives.urls_of(head.peers).isdisjoint(own)
+    is_founder = (cluster_of(head.history) == cluster_id or has_all) and not has_left
+    return Found(segment.last.name, (*head.peers, *segment.last.peers), is_founder)
 
 
 class _Start:
@@ -204,13 +211,17 @@ class _Start:
         unchanged_s = quiet_s(self._config)
         if not found.is_founder:
             self._port.offer = JOINS
-            self._note("this member joined the backup's cluster later, and its founders have to restore it")
+            if all(self._offers(urls, JOINS) for urls in found.peers if not self._is_own(urls)):
+                raise OperatorError(NO_FOUNDER)
+            self._note("this member is no founder of the backup's cluster, and waits for those to restore it")
         elif found.piece != NOTHING and self._searched_at - self._found_at < unchanged_s:
             self._note(f"the backup has to stay unchanged for {unchanged_s:g} s, or a member with data still writes it")
         elif self._port.offer != self._offer(found):
             self._prepare(found)
         else:
             others = {self._port.offers[urls[0]] or "nothing yet" for urls in self._founders if not self._agrees(urls)}
+            if len({offer.partition("/")[0] for offer in (*others, self._port.offer) if "/" in offer}) > 1:
+                raise OperatorError(f"the members see different histories, so --backup-to is not shared: {BY_HAND}")
             self._note(f"this member offers {self._port.offer}, and others offer {', '.join(sorted(others))}")
 
     def _offer(self, found: Found) -> str:
@@ -220,8 +231,10 @@ class _Start:
         return not set(peer).isdisjoint(self.own)
 
     def _agrees(self, peer: Urls) -> bool:
-        offer = self._port.offer
-        return offer not in ("", JOINS) and any(self._port.offers.get(url) == offer for url in peer)
+        return self._port.offer not in ("", JOINS) and self._offers(peer, self._port.offer)
+
+    def _offers(self, peer: Urls, offer: str) -> bool:
+        return any(self._port.offers.get(url) == offer for url in peer)
 
     def _prepare(self, found: Found) -> None:
         self._port.offer, self.restoration = "", None

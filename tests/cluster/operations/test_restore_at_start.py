@@ -1,13 +1,18 @@
 """`--restore-from-backup` on real nodes: disks are lost, and the members start with their usual flags."""
 
 import shutil
+from unittest.mock import Mock
 
 import pytest
 
 from harness.deadlines import wait_until
 from harness.nodes.secure import secured_cluster
+from quorate.backup import relatives
+from quorate.backup.pieces import Header
 from quorate.backup.restore.directory import AT_START
+from quorate.discovery import restoring
 from quorate.discovery.restoring import BUMP
+from quorate.node.settings.config import Config
 from quorate.testing import Cluster, Node
 from tests.cluster.operations.test_continuous_backup import ctl, hash_of, lose, restore, state
 
@@ -98,6 +103,54 @@ def test_a_member_that_replaced_a_founder_joins_the_restored_ones(tmp_path):
         for node in nodes:
             node.wait_ready(90)
         assert [(b"v", revision + BUMP)] * 3 == list(map(read, nodes))
+
+
+@pytest.mark.parametrize("has_join", [False, True])
+@pytest.mark.parametrize("has_id", [False, True])
+@pytest.mark.parametrize("listed", ["a", "ab", "abc", "c"])
+def test_only_a_member_of_the_backup_whose_flags_describe_its_cluster_restores_it(ab, listed, has_id, has_join):
+    own = f"http://{listed[-1]}:2380"
+    config = Config(
+        initial_advertise_peer_urls=[own],
+        initial_cluster=",".join(f"{name}=http://{name}:2380" for name in listed),
+        join=["http://a:2379"] * has_join,
+    )
+    expected = listed in ("a", "ab") if has_id else listed == "ab" and not has_join
+    assert restoring.find(None, config, 7 if has_id else 8).is_founder == expected
+
+
+@pytest.fixture
+def ab(monkeypatch):
+    """A backup of the cluster 7, with the members a and b."""
+    peers = (("http://a:2380",), ("http://b:2380",))
+    head = Mock(Header, history="7-1", peers=peers)
+    monkeypatch.setattr(relatives, "relatives", lambda *_: [])
+    monkeypatch.setattr(relatives, "current", lambda *_: [relatives.Relative("7-1", "", head)])
+    monkeypatch.setattr(restoring, "Restoration", lambda *_: Mock(choose=lambda: (None, Mock(last=Mock(peers=peers)))))
+
+
+@pytest.mark.parametrize(("change", "sentence"), [("token", "start all members once"), ("place", "is not shared")])
+def test_members_that_can_never_agree_end_with_a_sentence(tmp_path, change, sentence):
+    with Cluster(2, *flags(tmp_path / "shared")) as cluster:
+        first, second = nodes = cluster.nodes
+        shipped(nodes, b"v")
+        for node in nodes:
+            lose(node)
+        if change == "token":
+            for node in nodes:
+                node._flags += ("--initial-cluster-token=other", f"--join=http://{first.endpoint}")
+        else:
+            second._flags += (f"--backup-to={tmp_path / 'own'}", "--restore-from-backup=false")
+            first._flags += (f"--backup-to={tmp_path / 'none'}", "--restore-from-backup=false")
+            start(nodes)
+            wait_until(lambda: ctl(second, "backup", "now") and state(second).revision, "the second ships")
+            for node in nodes:
+                lose(node)
+            first._flags += flags(tmp_path / "shared")
+            second._flags += flags(tmp_path / "own")
+        for node in nodes:
+            node.start(wait=False)
+        wait_until(lambda: any(node.process.poll() == 1 and sentence in node.log for node in nodes), "one ends", 120)
 
 
 def without_cluster(words):
