@@ -45,7 +45,8 @@ def _quorum(survey: Survey) -> Iterator[Finding]:
                 )
                 yield Finding("bad", "cut-off", text, {"member": survey.name(report)})
         return
-    if survey.best.has("swap"):  # the majority is etcd's
+    if survey.best.has("swap"):
+        yield from _of_etcd(survey)
         return
     if not survey.best.members:
         name = survey.names(survey.reports)
@@ -69,6 +70,19 @@ def _quorum(survey: Survey) -> Iterator[Finding]:
     else:
         text += f", and {needed} are needed. Start the others. Only if they are lost for good, stop all survivors and"
         yield _without_majority(survey, text, facts | {"needed": needed})
+
+
+def _of_etcd(survey: Survey) -> Iterator[Finding]:
+    """The members of Quorate wait, so only etcd can serve."""
+    voters = [member for member in survey.best.members if not member["learner"]]
+    others = [member for member in voters if not survey.report_of(member)]
+    running = sum(each in survey.unasked or not survey.refusing.isdisjoint(each["client_urls"]) for each in others)
+    if 2 * running <= len(voters):
+        text = (
+            f"nothing can be written: at most {running} of {len(voters)} voters run etcd, and too few run Quorate. "
+            "Start the missing members, with Quorate if you are swapping them"
+        )
+        yield Finding("bad", "mixed", text, {"running": running, "voters": len(voters)})
 
 
 def _may_vote(survey: Survey, member: Answer) -> bool:
@@ -178,6 +192,8 @@ def _absent(survey: Survey, member: Answer) -> Finding:
     facts: Facts = {"member": name, "by": by, "urls": urls, "reason": reason}
     if connected:
         return _unexamined(survey, member, facts)
+    if survey.runs_etcd(member):
+        return Finding("warning", "etcd", f"{name} still runs etcd: swap it", {"member": name})
     if not survey.refusing.isdisjoint(member["client_urls"]):
         text = (
             f"{name} runs, but is not reached by {by} at {urls}: check its log, the firewall and the peer certificates"

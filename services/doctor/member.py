@@ -86,7 +86,7 @@ ERRORS: Final = (
         r"^quorate: (?P<count>\d+) of (?P<voters>\d+) members runs? Quorate",
         "warning",
         "swap",
-        "{count} of {voters} members are swapped to Quorate, and etcd serves until they are a majority: swap another",
+        "{count} of {voters} members are swapped to Quorate, which serves once they are a majority: swap another",
     ),
     Rule("not fit to lead: (?P<reason>.*)", "warning", "unfit", "this member is not fit to lead: {reason}"),
     Rule(

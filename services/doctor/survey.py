@@ -61,6 +61,7 @@ class Survey:
     failures: Mapping[str, str]
     shell: Shell = field(default_factory=Shell)
     refusing: Set[str] = frozenset()  # endpoints among the failures at which a server answered
+    etcds: Set[str] = frozenset()  # endpoints among these whose server lacks /v1
     usage: Answer | None = None  # of /v1/usage, if `space.needs_usage` and the caller got it
 
     @property
@@ -96,6 +97,10 @@ class Survey:
         listed = (url for each in members for url in each["client_urls"])
         dead = failed - {address(url) for url in (*listed, *self.refusing)}
         return missing if len(dead) < len(missing) else []
+
+    def runs_etcd(self, member: Answer) -> bool:
+        """Whether a server without /v1 answers for a member that no Quorate is connected to."""
+        return not member.get("connected") and not self.etcds.isdisjoint(member["client_urls"])
 
     def report_of(self, member: Answer) -> Report | None:
         return next((report for report in self.reports if _describes(report, member)), None)

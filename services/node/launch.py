@@ -35,8 +35,9 @@ EXIT_USAGE: Final = 2
 
 AS_FLAGS: Final = {"help": ["--help"], "version": ["--version"]}  # commands of other programs, which are flags here
 PROXIES: Final = ("gateway", "grpc-proxy")  # commands that run a proxy between clients and a cluster
-SWAP_SETTINGS: Final = (  # for a conversion, and for the probes meanwhile
+SWAP_SETTINGS: Final = (  # for a conversion, and for its log and probes
     *("data_dir", "wal_dir", "force_new_cluster", "quota_backend_bytes"),
+    *("log_level", "log_format", "log_outputs", "enable_log_rotation", "log_rotation_config_json"),
     *("listen_client_urls", "listen_client_http_urls", "listen_metrics_urls"),
     *("cert_file", "key_file", "trusted_ca_file", "client_cert_auth", "auto_tls", "self_signed_cert_validity"),
 )

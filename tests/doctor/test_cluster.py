@@ -301,3 +301,17 @@ def test_the_console_translates_each_finding_with_its_facts() -> None:
         name = ".".join(filter(None, (each.type, each.facts.get("cause"))))
         text = texts.get(f"advice.{name}") or texts[f"finding.{name}"]
         assert set(re.findall(r"\{(\w+)\}", text)) <= each.facts.keys(), each
+
+
+@pytest.mark.parametrize(
+    ("etcds", "expected"),
+    [
+        ("13", ["warning etcd", "warning etcd", "warning swap"]),
+        ("3", ["bad mixed", "warning etcd", "warning silent", "warning swap"]),
+        ("", ["bad mixed", "warning silent", "warning silent", "warning swap"]),
+    ],
+)
+def test_a_mixed_cluster_is_bad_unless_etcd_may_have_a_majority(etcds, expected):
+    urls = {f"http://m{number}:1" for number in etcds}
+    findings = found(alone(findings=[own("warning", "swap")]), refusing=urls, etcds=urls)
+    assert sorted(f"{each.level} {each.type}" for each in findings) == expected

@@ -17,7 +17,7 @@ from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
 from quorate.ctl.keys.explore import show
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.visible import sentence
-from quorate.ctl.rest_calls import Rest, check_format
+from quorate.ctl.rest_calls import NOT_THERE, Rest, check_format
 from quorate.ctl.settings import Settings, credentials
 from quorate.doctor import space
 from quorate.doctor.cluster import diagnose
@@ -83,7 +83,8 @@ def _survey(settings: Settings) -> Survey:
     answered = {report.id for report in reports.values()}
     others = (member for report in reports.values() for member in report.members if member["id"] not in answered)
     query(sorted({url for member in others for url in member["client_urls"]} - failures.keys()))
-    survey = Survey(list(reports.values()), failures, _shell(settings, user), refusing)
+    etcds = {endpoint for endpoint, reason in failures.items() if NOT_THERE in reason}
+    survey = Survey(list(reports.values()), failures, _shell(settings, user), refusing, etcds)
     survey = replace(survey, reports=[*survey.reports, *_relayed(settings, survey)])
     return replace(survey, usage=_usage(settings, survey.best)) if space.needs_usage(survey.reports) else survey
 

@@ -24,6 +24,11 @@ def wait_waiting(node):
     wait_until(lambda: WAITING in page(node, "/v3/maintenance/status", "{}")[1], "the status says that it waits")
 
 
+def ctl(node, *words):
+    command = [sys.executable, "-m", "quorate.ctl.quoratectl", "--endpoints", node.endpoint, "--command-timeout=60s"]
+    return subprocess.run([*command, *words], capture_output=True, text=True, check=False).stdout
+
+
 def unswap(node, *flags):
     command = [sys.executable, "-m", "quorate.ctl.quorateutl", "unswap", "--data-dir", node.data_dir, *flags]
     return subprocess.run(command, capture_output=True, text=True, check=False)
@@ -60,6 +65,7 @@ def test_a_member_goes_back_to_etcd_only_while_it_waits(tmp_path):
             swap(first)
             wait_waiting(first)
         wait_until(lambda: WAITING in (first.directory / f"{first.name}.log").read_text(), "the log says that it waits")
+        assert f"{second.name} still runs etcd: swap it" in ctl(first, "doctor")
         assert "stop it first" in unswap(first, wal_dir).stderr
         first.stop()
         first.product = etcd
@@ -76,11 +82,12 @@ def test_a_member_goes_back_to_etcd_only_while_it_waits(tmp_path):
         assert "could split the cluster" in unswap(first, wal_dir).stderr
 
 
-def test_a_member_that_converts_answers_probes_and_can_be_stopped():
+def test_a_member_that_converts_answers_probes_and_can_be_stopped(tmp_path):
     with of_etcd(reference.GENERATION, 1) as cluster:
         (node,) = cluster.nodes
         node.stop()
         os.mkfifo(stall := node.data_dir / "member/wal/stall.wal")  # opening it blocks, like a slow disk
+        node.flags += ("--log-level=info", f"--log-outputs={tmp_path / 'log'}")
         swap(node)
         wait_until(lambda: page(node, "/livez")[0] == 200, "the member is alive")
         assert (503, f"{CONVERTING}\n") == page(node, "/readyz")
@@ -89,6 +96,7 @@ def test_a_member_that_converts_answers_probes_and_can_be_stopped():
         stall.unlink()
         node.start()
         node.wait_ready()
+        assert "converted the data of etcd" in (tmp_path / "log").read_text()
 
 
 def test_a_learner_and_an_alarm_stay():
