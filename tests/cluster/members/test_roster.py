@@ -119,7 +119,6 @@ def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path, monk
         assert advised.startswith(f"{chosen}@")
 
 
-@pytest.mark.thorough
 def test_the_volume_of_an_earlier_cluster_stays_out():
     with Roster(2) as roster:
         first, second = roster.pods[:2]
