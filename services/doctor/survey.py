@@ -61,8 +61,8 @@ class Survey:
     failures: Mapping[str, str]
     shell: Shell = field(default_factory=Shell)
     refusing: Set[str] = frozenset()  # endpoints among the failures at which a server answered
-    etcds: Set[str] = frozenset()  # endpoints among these whose server lacks /v1
     usage: Answer | None = None  # of /v1/usage, if `space.needs_usage` and the caller got it
+    etcds: Set[str] = frozenset()  # endpoints among the refusing ones whose server lacks /v1
 
     @property
     def best(self) -> Report:

@@ -84,7 +84,7 @@ def _survey(settings: Settings) -> Survey:
     others = (member for report in reports.values() for member in report.members if member["id"] not in answered)
     query(sorted({url for member in others for url in member["client_urls"]} - failures.keys()))
     etcds = {endpoint for endpoint, reason in failures.items() if NOT_THERE in reason}
-    survey = Survey(list(reports.values()), failures, _shell(settings, user), refusing, etcds)
+    survey = Survey(list(reports.values()), failures, _shell(settings, user), refusing, etcds=etcds)
     survey = replace(survey, reports=[*survey.reports, *_relayed(settings, survey)])
     return replace(survey, usage=_usage(settings, survey.best)) if space.needs_usage(survey.reports) else survey
 
