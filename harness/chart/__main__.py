@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
-import secrets
 import shutil
 import time
 from typing import Final
@@ -44,7 +44,7 @@ def main() -> None:
     if missing := [program for program in ("helm", "kubectl") if shutil.which(program) is None]:
         parser.error(f"install {' and '.join(missing)}")
     values = VALUES | {"image.repository": repository, "image.tag": tag} | dict(options.set)
-    prove(Release(f"quorate-proof-{secrets.token_hex(3)}", options.image, values), options.skip)
+    prove(Release(f"quorate-proof-{os.getpid()}", options.image, values), options.skip)
 
 
 def prove(release: Release, skip: re.Pattern[str] | None) -> None:
