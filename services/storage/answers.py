@@ -122,6 +122,11 @@ class Answers:
         """Whether a request waits for a compaction that is finished at this revision."""
         return bool(self._compacting) and any(revision <= finished_revision for _, revision in self._compacting)
 
+    @property
+    def awaits_compaction(self) -> bool:
+        """Whether a client waits for the end of a compaction."""
+        return bool(self._compacting)
+
     def compacted(self, finished_revision: int) -> None:
         """Answer the requests that wait for a compaction up to this revision: the records are deleted from the disk."""
         done = [each for each in self._compacting if each[1] <= finished_revision]

@@ -42,6 +42,7 @@ class Background:
             self._received_at = self._state.now
         commits, readers = self._commits, self._readers
         if self._state.now < commits.again_at:
+            readers.continue_flow()
             return False
         is_blocked = self._database.checkpoint_is_running  # a commit would block the loop until the checkpoint ends
         if readers.wants_turn and not (is_blocked and self._database.is_dirty):
@@ -49,31 +50,40 @@ class Background:
             return readers.wants_turn
         if is_blocked or self.is_resting:
             return False
+        if self._compaction.is_due:  # before a defragmentation, which is to return the space that it frees
+            if not self._is_pinned:
+                return self._advance_compaction()
+            if self._end_slow_lists():
+                return False
         if self._vacuum.is_due:
             self._advance_vacuum()
             return True
-        return self._compaction.is_due and self._advance_compaction()
+        return False
 
     @property
     def is_resting(self) -> bool:
         """Whether batches keep arriving and a slice of the work that is due was just done."""
         if not self._is_busy:
             return False
-        if self._vacuum.is_due:
-            return self._vacuum.rest.is_on
-        return self._compaction.is_due and self._compaction.rest.is_on
+        return any(work.is_due and work.rest.is_on for work in (self._compaction, self._vacuum))
 
     @property
     def _is_busy(self) -> bool:
         return self._state.now - self._received_at < BUSY_S
 
+    @property
+    def _is_pinned(self) -> bool:
+        return any(revision < self._compaction.pinned_by for revision in self._readers.revisions())
+
+    def _end_slow_lists(self) -> bool:
+        """End the lists that pin the compaction, if it has waited too long or a call waits for it. True if any ends."""
+        self._pinned_since = min(self._pinned_since, self._state.now)
+        is_awaited = self._vacuum.is_due or self._answers.awaits_compaction
+        is_overdue = self._state.now - self._pinned_since >= COMPACTION_WAIT_S_MAX
+        return (is_awaited or is_overdue) and self._readers.give_way(self._compaction.pinned_by)
+
     def _advance_compaction(self) -> bool:
         compaction, commits = self._compaction, self._commits
-        if any(revision < compaction.pinned_by for revision in self._readers.revisions()):
-            self._pinned_since = min(self._pinned_since, self._state.now)
-            if self._state.now - self._pinned_since >= COMPACTION_WAIT_S_MAX:
-                self._readers.give_way(compaction.pinned_by)
-            return False
         self._pinned_since = inf
         try:
             compaction.advance()

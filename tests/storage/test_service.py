@@ -239,6 +239,28 @@ def test_a_compaction_ends_a_stalled_list_after_a_limited_wait(ring: Ring, monke
     assert not ring.service.answers._late
 
 
+@pytest.mark.parametrize("call", ["defragment", "compact --physical"])
+def test_a_call_that_frees_space_ends_a_stalled_list_and_follows_the_compaction(call, ring: Ring, monkeypatch) -> None:
+    monkeypatch.setattr(background, "COMPACTION_WAIT_S_MAX", 1e9)
+    large = LargeList(ring, monkeypatch, is_paced=True)
+    large.announced()
+    large.overwrite_and_compact()
+    ring.until(lambda: ring.service.compaction.is_due)
+    waits = pack_command(Op.COMPACTED, ring.state.store.compact_revision.to_bytes(8, "little"))
+    ring.read(pack_command(Op.DEFRAGMENT, b"") if call == "defragment" else waits, number=77, kind=Kind.LOCAL)
+    ring.until(lambda: 77 in [unpack_results(each)[0] for each in ring.api.of(Kind.RESULTS)])
+    assert ring.api.of(Kind.DROP_RESULT)
+    assert not ring.service.compaction.is_due
+
+
+def test_a_list_that_has_begun_is_completed_on_a_full_disk(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+    large = LargeList(ring, monkeypatch, is_paced=True)
+    size = large.announced()
+    ring.service.commits.again_at = float("inf")
+    large.make_room(size)
+    assert large.values == [pair.value for pair in large.response().kvs]
+
+
 def test_a_paced_list_that_is_too_large_fails_before_it_is_read(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(flows, "ANSWER_BYTES_MAX", 5_000_000)
     large = LargeList(ring, monkeypatch, is_paced=True)

@@ -135,6 +135,7 @@ class Maintenance:
             applied_index = status.raftAppliedIndex
             status.MergeFromString(share)
             status.raftAppliedIndex = max(status.raftAppliedIndex, applied_index)  # consensus learns it later
+        status.raftIndex = max(status.raftIndex, status.raftAppliedIndex)  # consensus may have answered first
         status.errors.extend(map(board.hang_message, self._ring.hung))
         status.errors.extend(board.down_message(each) for each in board.down() if each not in board.OPTIONAL)
         status.downgradeInfo.SetInParent()  # always sent since etcd 3.6; Go clients read its fields

@@ -80,7 +80,8 @@ class Compaction:
     @property
     def pinned_by(self) -> int:
         """Reads of revisions below this one have to end before the next slice."""
-        return self._target if self._target >= 0 else self._store.compact_revision
+        keeps_target = self._target >= 0 and self._rollbacks == self._store.database.rollbacks
+        return self._target if keeps_target else self._store.compact_revision
 
     @property
     def wants_commit(self) -> bool:

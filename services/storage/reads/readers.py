@@ -77,11 +77,21 @@ class Readers:
         """The revisions that queued and running reads need. Compaction must keep them."""
         return (work.revision for work in self._works())
 
-    def give_way(self, revision: int) -> None:
-        """End the lists below `revision` that depend on their clients. They leave `revisions` when no thread reads."""
-        for work in self._works():
-            if isinstance(work, Scan) and work.flow is not None and work.revision < revision:
-                work.flow.give_way()
+    def give_way(self, revision: int) -> bool:
+        """End the lists below `revision` that depend on their clients. True until they have left `revisions`."""
+        flows = [flow for work in self._works() if (flow := _flow_of(work)) and work.revision < revision]
+        for flow in flows:
+            flow.give_way()
+        return any(flow.is_compacted for flow in flows)
+
+    def continue_flow(self) -> None:
+        """Read the next stretch of a list that has begun. It needs no commit, so a full disk does not hinder it."""
+        if len(self._reading) < READER_THREADS and not any(_reads_stretch(work) for _, work in self._reading.values()):
+            for queued in self._waiting:
+                if _flow_of(queued[1]):
+                    self._waiting.remove(queued)
+                    self._start(*queued, commit=lambda: False)
+                    return
 
     def _works(self) -> Iterator[Work]:
         for _, work, _ in (*self._waiting, *self._tasks):
@@ -160,7 +170,7 @@ class Readers:
         self._pool.shutdown(wait=True, cancel_futures=True)
 
     def _start(self, deliver: Deliver, work: Work, refuse: Refuse | None, commit: Callable[[], bool]) -> None:
-        is_begun = isinstance(work, Scan) and work.flow is not None  # its records were committed
+        is_begun = _flow_of(work) is not None  # its records were committed
         if not is_begun and not commit():
             (self._tasks if isinstance(work, Task) else self._waiting).appendleft((deliver, work, refuse))
             self.on_disk_full()
@@ -176,6 +186,10 @@ class Readers:
             future = self._pool.submit(work.read)
             self._reading[future] = (deliver, work)
         future.add_done_callback(lambda _: self._wake())
+
+
+def _flow_of(work: Work) -> Flow | None:
+    return work.flow if isinstance(work, Scan) else None
 
 
 def _reads_stretch(work: Work) -> bool:

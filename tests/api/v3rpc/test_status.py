@@ -16,6 +16,7 @@ def test_the_applied_index_is_the_newer_one_whichever_answer_comes_last(indexes:
         async with worker() as door:
             shares = [StatusResponse(raftAppliedIndex=index).SerializeToString() for index in indexes]
             merged = Maintenance(door.ring, "3.7.0", Callers(door.ring))._composed(shares)
-            assert 9 == StatusResponse.FromString(merged).raftAppliedIndex
+            status = StatusResponse.FromString(merged)
+            assert 9 == status.raftAppliedIndex == status.raftIndex
 
     run(scenario)
