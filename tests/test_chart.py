@@ -179,3 +179,17 @@ def test_the_page_names_only_values_that_exist():
         for key in name.split("."):
             assert key in within, name
             within = within[key]
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ("global.defaultStorageClass=a", "a"),
+        ("global.defaultStorageClass=a,persistence.storageClass=b", "b"),
+        ("global.storageClass=a,persistence.storageClass=b", "a"),
+        ("persistence.storageClass=-", ""),
+    ],
+)
+def test_the_storage_class_is_chosen_as_in_bitnamis_chart(values, expected):
+    (members,) = of_kind(rendered(f"--set={values}"), "StatefulSet")
+    assert members["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] == expected

@@ -6,7 +6,7 @@
 {{- define "quorate.fullname" -}}
 {{- $name := include "quorate.name" . -}}
 {{- $full := .Values.fullnameOverride | default (contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name)) -}}
-{{- $label := regexReplaceAll "^([0-9])" (replace "." "-" $full) "q${1}" -}}
+{{- $label := regexReplaceAll "^([0-9])" (regexReplaceAll "[._]" $full "-") "q${1}" -}}
 {{- if gt (len $label) 52 -}}
 {{- printf "%s-%s" (trunc 43 $label | trimSuffix "-") (sha256sum $full | trunc 8) -}}
 {{- else -}}
@@ -25,7 +25,7 @@ app.kubernetes.io/component: member
 {{- $ := first . -}}
 {{- $usual := dict "app.kubernetes.io/version" $.Chart.AppVersion "app.kubernetes.io/managed-by" $.Release.Service -}}
 {{- $_ := set $usual "helm.sh/chart" (printf "%s-%s" $.Chart.Name $.Chart.Version | replace "+" "_") -}}
-{{- mergeOverwrite $usual $.Values.commonLabels (include "quorate.selector" $ | fromYaml) (last .) | toYaml -}}
+{{- mergeOverwrite $usual ($.Values.commonLabels | default dict) (include "quorate.selector" $ | fromYaml) (last .) | toYaml -}}
 {{- end -}}
 
 {{/* Name, namespace and labels. Argument: (list $ SUFFIX OWN-LABELS). */}}

@@ -194,8 +194,9 @@ spec:
         name: data
       spec:
         accessModes: {{ toJson .Values.persistence.accessModes }}
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ quote . }}
+        {{- $global := .Values.global | default dict }}
+        {{- with coalesce $global.storageClass .Values.persistence.storageClass $global.defaultStorageClass }}
+        storageClassName: {{ eq . "-" | ternary "" . | quote }}
         {{- end }}
         resources:
           requests: {storage: {{ .Values.persistence.size | quote }}}
