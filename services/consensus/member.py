@@ -80,7 +80,8 @@ class LocalMember:
         loop = system.running_loop()
         directory = start.wal.directory
         is_recovering = (directory / lost_log.MARK).exists()
-        origin = Origin(start.begins_history, start.is_new, config.database_path.with_name(RESTORED_FROM).exists())
+        is_founded = start.is_new and not config.roster  # a roster's founder has asked the others, and has a new id
+        origin = Origin(start.begins_history, is_founded, config.database_path.with_name(RESTORED_FROM).exists())
         files = start.wal, start.meta, start.meta_files, config.database_path.parent
         disk = Disk(*files, start.is_new, is_recovering, origin, host.delivered)
         times = Times(config.heartbeat_interval / 1000, config.election_timeout / 1000)

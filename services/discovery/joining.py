@@ -52,7 +52,10 @@ PASSING_TEXTS: Final = frozenset(  # besides the codes of `v3.PASSING`
 )
 CURES: Final = {  # by a word of the error
     "TLS": "; check --discovery-cacert, --discovery-cert and --discovery-key",
-    **dict.fromkeys(("user", "permission"), "; --discovery-user names a user with the role root"),
+    **dict.fromkeys(
+        ("user", "permission"),
+        "; --discovery-user names a user with the role root, or --root-password-file its password",
+    ),
 }
 
 Answers = Callable[[rpc.Member], bool]  # whether a process answers on the member's peer port

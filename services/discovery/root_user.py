@@ -34,7 +34,7 @@ async def require_auth(config: Config) -> None:
     except EtcdError as error:
         if error.text not in REFUSED:
             raise
-        cure = "write root's present password into --root-password-file"
+        cure = "write root's password into --root-password-file; after a restore, that of the restored time"
         log.error(f"the login is refused, so this member can neither join nor leave: {cure}", error=str(error))
 
 

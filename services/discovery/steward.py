@@ -46,7 +46,9 @@ async def settle(config: Config, leaving: Leaving | None) -> None:
         except FAILURES as error:
             waits.note(str(error))
             await asyncio.sleep(RETRY_S)
-    while leaving is not None and not _has_company(config, leaving):  # noqa: ASYNC110 - there is no event for it
+    while leaving is not None and not _has_company(config, leaving):
+        if leaving.known is None:
+            waits.note(f"it finds no member at its own peer URL: {leaving.failure}")
         await asyncio.sleep(RETRY_S)
     volume.unmark(config, volume.FOUNDER)
     (config.run_path / SETTLED_FILE).touch()

@@ -34,7 +34,7 @@ class Origin(NamedTuple):
     """The beginning of a member's history."""
 
     is_recent: bool  # `Start.begins_history`
-    is_founded: bool  # this start has created the log
+    is_founded: bool  # this start has created the log, without asking the other members
     is_restored: bool  # at any time
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from math import inf
+from typing import Final
 
 from quorate.client import methods
 from quorate.client.errors import EtcdError
@@ -18,8 +20,11 @@ from quorate.node import logs
 from quorate.node.settings import roster
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import system
 
 log = logs.named("roster")
+
+OVERDUE_S: Final = 15.0  # for surplus members to leave by themselves; far less than the delay of their stop
 
 
 class Leaving:
@@ -29,10 +34,16 @@ class Leaving:
         self.known: Known | None = None  # this member's last list; it gives none after its removal
         self._config = config
         self._peers = Peers(config)
+        self._surplus_since = inf  # when this member first saw the present surplus members
 
     def look(self) -> None:
         """Update `known`."""
         self.known = self._peers.census([self._peers.position]).running.get(self._peers.position, self.known)
+
+    @property
+    def failure(self) -> str:
+        """Why the last `look` got no list; empty if it got one."""
+        return self._peers.failures.get(self._peers.position, "")
 
     def is_surplus(self) -> bool:
         """Whether the size excludes this member. Raises UnknownSize."""
@@ -51,7 +62,9 @@ class Leaving:
             return 0 < wanted <= position
         members = rules.by_position(self._peers.urls, self.known.members)
         if max(members) < wanted:
+            self._surplus_since = inf
             return False
+        self._surplus_since = min(self._surplus_since, system.clock.monotonic())
         await self._shrink(self.known, members, wanted)
         return position >= wanted and not volume.has_mark(self._config, volume.REMOVED)
 
@@ -65,12 +78,13 @@ class Leaving:
         if position >= wanted and await is_out(config, endpoints, own, self._peers.urls[position]):
             self._record_removal()
             return
-        member = rules.next_removal(members, answering, position, wanted, roster.is_url(config.roster_size))
+        if position < wanted and not known.index:
+            raise DiscoveryFailed(f"surplus members need a leader to leave: set the size to {max(members) + 1}")
+        is_overdue = system.clock.monotonic() - self._surplus_since > OVERDUE_S
+        member = rules.next_removal(members, answering, position, wanted, roster.is_url(config.roster_size), is_overdue)
         if member is None:
             if position >= wanted:
                 raise DiscoveryFailed("this member cannot leave before a majority of the staying voters answers")
-            if not known.index:
-                raise DiscoveryFailed(f"surplus members need a leader to leave: set the size to {max(members) + 1}")
             return
         if member.id == own.member_id:
             with suppress(EtcdError):  # a leader can leave without it

@@ -71,7 +71,7 @@ def without_data(position: int, size: int, census: Census) -> Step:
 
 def with_data(position: int, own: Identity, census: Census, is_patient: bool) -> Step:
     """The step of a member that has a log. A newer cluster always began at position 0, so the others wait for an answer
-    from there while `is_patient`.
+    from there while `is_patient`, and for as long as another cluster runs that may be the newer one.
     """
     if ours := [known for known in census.led if known.cluster_id == own.cluster_id]:
         newest = max(ours, key=lambda known: known.index)
@@ -81,20 +81,30 @@ def with_data(position: int, own: Identity, census: Census, is_patient: bool) ->
         running = _ids(known.cluster_id for known in census.led)
         return Step(Action.STAY_OUT, f"this data is of the cluster {own.cluster_id:x}, and the cluster {running} runs")
     first = census.running.get(0)
-    is_cleared = position == 0 or 0 in census.empty or (first is not None and first.cluster_id == own.cluster_id)
-    if is_patient and not is_cleared:
+    if position == 0 or (first is not None and first.cluster_id == own.cluster_id):
+        return Step(Action.START)
+    if others := {at for at, known in census.running.items() if known.cluster_id != own.cluster_id}:
+        cure = "start its other members, or empty its data directories if it is the old one"
+        return Step(Action.WAIT, f"the members at {_positions(others)} are of another cluster without a leader: {cure}")
+    if is_patient and 0 not in census.empty:
         return Step(Action.WAIT, "position 0 has not answered for this cluster, and may have founded a newer one")
     return Step(Action.START)
 
 
 def next_removal(
-    members: Mapping[int, Member], answering: Set[int], position: int, size: int, is_shared: bool
+    members: Mapping[int, Member],
+    answering: Set[int],
+    position: int,
+    size: int,
+    is_shared: bool,
+    is_overdue: bool = False,
 ) -> Member | None:
     """The member that the one at `position` removes now. `members` and `answering` are by position.
 
     Silent members go first, or the rest would lose its majority. A member that stays removes others only if the size
     `is_shared`: a size of its own may be outdated. Nobody is removed unless a majority of the staying voters answers.
-    The size 0 has none, so it pauses the cluster.
+    The size 0 has none, so it pauses the cluster. An answering surplus member leaves by itself, until it `is_overdue`:
+    it may lack the certificates or the password that the others have got since its start.
     """
     staying = {place for place, member in members.items() if place < size and not member.is_learner}
     if 2 * len(staying & answering) <= len(staying) or not (is_shared or position >= size):
@@ -102,7 +112,9 @@ def next_removal(
     silent = [place for place in members if place >= size and place not in answering and place != position]
     if silent:
         return members[max(silent)]
-    return members.get(position) if position >= size else None
+    if position >= size:
+        return members.get(position)
+    return members[max(members)] if is_overdue and max(members) >= size else None
 
 
 def by_position(roster: Sequence[str], members: Iterable[Member]) -> dict[int, Member]:

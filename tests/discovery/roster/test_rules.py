@@ -51,8 +51,9 @@ def test_data_is_doubted_only_by_a_member_that_knows_a_leader(is_patient):
             expected = Action.CONFIRM_REMOVAL
         elif "led" not in words and "other led" in words:
             expected = Action.STAY_OUT
-        elif "led" not in words and is_patient and said.get(0) in ("silent", "other leaderless"):
-            expected = Action.WAIT
+        elif "led" not in words and said.get(0) not in (None, "leaderless"):
+            may_be_old = "other leaderless" in words or (is_patient and said[0] == "silent")
+            expected = Action.WAIT if may_be_old else Action.START
         assert expected == with_data(position, OWN, census, is_patient).action, (position, said)
 
 
@@ -70,13 +71,14 @@ def has_majority(members, answering):
 
 
 @pytest.mark.parametrize("is_shared", [True, False])
+@pytest.mark.parametrize("is_overdue", [True, False])
 @pytest.mark.parametrize("size", range(6))
-def test_a_removal_hits_only_a_surplus_member_and_keeps_the_majority(size, is_shared):
+def test_a_removal_hits_only_a_surplus_member_and_keeps_the_majority(size, is_shared, is_overdue):
     for members, answering in clusters():
         for position in answering:
-            if (removed := next_removal(members, answering, position, size, is_shared)) is not None:
+            if (removed := next_removal(members, answering, position, size, is_shared, is_overdue)) is not None:
                 assert 0 < size <= removed.id
-                assert removed.id == position or removed.id not in answering
+                assert removed.id == position or removed.id not in answering or is_overdue
                 assert is_shared or position >= size
                 rest = {at: member for at, member in members.items() if at != removed.id}
                 assert has_majority(rest, answering) or not has_majority(members, answering)
@@ -90,4 +92,14 @@ def test_all_surplus_members_go_if_the_staying_ones_have_a_majority(size):
             for position in sorted(answering, reverse=True):
                 while position in members and (removed := next_removal(members, answering, position, size, True)):
                     del members[removed.id]
+            assert staying == members
+
+
+@pytest.mark.parametrize("size", range(1, 5))
+def test_one_staying_member_removes_all_overdue_ones(size):
+    for members, answering in clusters():
+        staying = {at: member for at, member in members.items() if at < size}
+        if has_majority(staying, answering):
+            while removed := next_removal(members, answering, min(answering), size, True, True):
+                del members[removed.id]
             assert staying == members
