@@ -90,11 +90,11 @@ def test_a_member_that_is_added_late_gets_a_machine() -> None:
     assert "" == outcome.violation
 
 
-@pytest.mark.parametrize("seed", [5, 8])  # database and machine; the log
-def test_a_member_with_an_old_disk_gets_all_data_again(seed: int) -> None:
+@pytest.mark.parametrize(("seed", "places"), [(5, ["database", "machine"]), (17, ["log"])])
+def test_a_member_with_an_old_disk_gets_all_data_again(seed: int, places: list[str]) -> None:
     outcome = run(draw(seed, kinds=("lost past",), length=12 * SECOND).without(nodes=3))
     assert "" == outcome.violation
-    assert any(kind.startswith("lost past of") for kind in outcome.faults)
+    assert {f"lost past of the {place}" for place in places} <= outcome.faults.keys()
 
 
 @pytest.mark.parametrize(("seed", "evidence"), [(3, "database"), (4, "membership"), (8, "other member")])
