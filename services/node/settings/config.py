@@ -292,7 +292,7 @@ class Quorate:
     console: str = flag("on", "What browsers may do at /console/: 'on', 'read-only', or 'off' for no console.")
     join: Words = flag([], "Client URLs of a running cluster; a member without data adds itself to it.")
     replace: str = flag("", "Name or id of a lost member, which --join removes first.")
-    roster: Words = flag([], "Peer URLs that members may have, or one with {n}; they found, join and leave alone.")
+    roster: Words = flag([], "Peer URLs, or one with {n}, of members that found, join and leave by themselves.")
     roster_size: str = flag("", "File with the wanted number of members, or URL of a StatefulSet's scale.")
     root_password_file: str = flag("", "File with root's password; authentication is turned on with it.")
     backup_to: str = flag("", "Directory or s3://bucket/prefix that gets full backups and all changes between them.")
