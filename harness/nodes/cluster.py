@@ -91,7 +91,20 @@ def paused(node: Node, *services: Service) -> Iterator[None]:
     The node restarts a single service that stands still for about a quarter of a minute.
     """
     pids = [pid for service in services for pid in service_pids(node, service)]
-    pids = pids if services else members.marked(node.mark)
+    with _stopped(pids if services else members.marked(node.mark)):
+        yield
+
+
+@contextmanager
+def without_watchdog(node: Node) -> Iterator[None]:
+    """Stop the supervisor. Its verdicts stay as they are, and it kills no paused service, however long the block takes."""
+    assert node.process is not None
+    with _stopped([node.process.pid]):
+        yield
+
+
+@contextmanager
+def _stopped(pids: list[int]) -> Iterator[None]:
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     try:

@@ -16,7 +16,7 @@ from quorate.api.calls.protocols import Done, awaited
 from quorate.api.calls.ring import Ring
 from quorate.node.process import board
 from quorate.proto import rpc_pb2
-from quorate.wire.errors import CallFailed
+from quorate.wire.errors import CallFailed, Code
 from quorate.wire.identity import NODE
 from quorate.wire.messages import ClusterOp, Kind, Op, Part
 from quorate.wire.sockets import Address, Channel
@@ -69,14 +69,14 @@ class ThisNode:
         """The version that the members have agreed on; None until they have."""
         expires_at = self._ring.now() + VERSION_TIMEOUT_S
         try:
-            body = await self._call(lambda done: self._ring.call(ClusterOp.VERSION, b"", done, expires_at))
+            body = await self._ask_consensus(ClusterOp.VERSION, expires_at)
         except CallFailed:
             return None
         return rpc_pb2.DowngradeResponse.FromString(body).version or None
 
     async def members(self) -> list[rpc_pb2.Member]:
         """The members that this one knows, without asking a quorum. Raises CallFailed."""
-        body = await self._call(lambda done: self._ring.call(ClusterOp.MEMBER_LIST, b"", done))
+        body = await self._ask_consensus(ClusterOp.MEMBER_LIST)
         return list(rpc_pb2.MemberListResponse.FromString(body).members)
 
     async def leases(self) -> rpc_pb2.LeaseLeasesResponse:
@@ -87,7 +87,7 @@ class ThisNode:
 
     async def figures(self) -> str:
         """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises CallFailed."""
-        body = await self._call(lambda done: self._ring.call(ClusterOp.TRAFFIC, b"", done))
+        body = await self._ask_consensus(ClusterOp.TRAFFIC)
         return str(StringValue.FromString(body).value)
 
     async def statistics(self) -> list[str]:
@@ -135,6 +135,12 @@ class ThisNode:
             "lead": f"{role.leader_id:x}",
             "raftState": state,
         }
+
+    async def _ask_consensus(self, op: ClusterOp, expires_at: float | None = None) -> bytes:
+        """Fails at once while consensus hangs, so that a diagnosis arrives before the watchdog has ended the fault."""
+        if "consensus" in self._ring.hung:
+            raise CallFailed.of(Code.UNAVAILABLE, board.hang_message("consensus"))
+        return await self._call(lambda done: self._ring.call(op, b"", done, expires_at))
 
     async def _call(self, start: Callable[[Done], object]) -> bytes:
         """Send one request over the ring and return the answer. Raises CallFailed."""

@@ -39,6 +39,19 @@ def test_a_read_is_answered_and_its_error_raised() -> None:
     run(scenario)
 
 
+def test_no_question_waits_for_a_consensus_that_hangs() -> None:
+    async def scenario() -> None:
+        async with worker() as door:
+            member = node(door)
+            door.calls.note_hung(("consensus",))
+            assert await member.cluster_version() is None
+            for question in (member.members, member.figures):
+                with pytest.raises(CallFailed, match="the consensus process"):
+                    await question()
+
+    run(scenario)
+
+
 def test_the_cluster_version_is_consensus_and_may_be_undecided() -> None:
     async def scenario() -> None:
         async with worker() as door:

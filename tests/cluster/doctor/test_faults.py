@@ -24,7 +24,7 @@ from harness.chaos.faults.registry import FAULTS
 from harness.chaos.links import Rule
 from harness.deadlines import MissedDeadline, wait_until
 from harness.nodes import secure
-from harness.nodes.cluster import SERVICES, paused, restart_service, service_pid
+from harness.nodes.cluster import SERVICES, paused, restart_service, service_pid, without_watchdog
 from harness.nodes.servers import Node
 from harness.programs.faketime import FAKED_WALL_CLOCK, FAKETIME_LIBRARY
 from tests.cluster.disks.disks import fill, small_disk
@@ -83,9 +83,12 @@ def test_a_process_is_down(secured: Site, service) -> None:
 def test_a_process_hangs(secured: Site, service) -> None:
     node = secured.nodes[2]
     pid = service_pid(node, service)
-    with paused(node, service):  # the node itself kills it after a quarter of a minute, so one way has to do
-        by = ("route",) if service == "storage" else ("command",)
-        (command,) = secured.named("unexamined" if service == "api" else "hang", about=node, by=by)["commands"]
+    with paused(node, service):
+        if service != "api":
+            wait_until(lambda: secured.http("GET", "/livez/processes", node).is_error, "the watchdog finds it")
+        with without_watchdog(node):
+            by = ("route",) if service == "storage" else ("command",)
+            (command,) = secured.named("unexamined" if service == "api" else "hang", about=node, by=by)["commands"]
         secured.paste(command)
     assert pid != service_pid(node, service)
 
