@@ -45,13 +45,22 @@ class Site:
         url = f"https://{self.secured.cluster.endpoints[member]}"
         return httpx.Client(base_url=url, verify=context, timeout=TIMEOUT_S, trust_env=False, **options)
 
+    def spread_limits(self):
+        """Wait until each worker has the limits, which reach it a moment after the answer to their change.
+
+        After a linearizable read, consensus has sent them. The question for the clients follows on the same channels.
+        """
+        for member in (0, 1):
+            with self.http("root", member) as http:
+                http.get("/v1/keys", params={"prefix": "none"}).raise_for_status()
+                wait_until(lambda: not http.get("/v1/clients").json()["silent"], "all workers answer")
+
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     with secured_cluster(tmp_path_factory.mktemp("load"), 2, "--api-workers=2", "--enable-v2") as secured:
         site = Site(secured)
-        with site.http("root") as http:
-            wait_until(lambda: not http.get("/v1/clients").json()["silent"], "all workers answer")
+        site.spread_limits()  # so all workers answer
         yield site
 
 
@@ -161,15 +170,18 @@ def test_a_limit_holds_for_open_connections_on_each_member_until_it_is_removed(s
     with site.grpc("busy", 0) as here, site.grpc("busy", 1) as there, site.grpc("quiet") as quiet:
         assert not is_limited(here)
         assert "busy is limited to 1 call a second" in ctl("limit", "set", "busy", "--calls=1")
+        site.spread_limits()
         assert is_limited(here)
-        wait_until(lambda: is_limited(there), "the other member limits")
+        assert is_limited(there)
         assert not is_limited(quiet)
         assert {"user": "busy", "calls_per_s": 1, "bytes_per_s": 0} in json.loads(ctl("limit", "list", "-w=json"))[
             "limits"
         ]
         assert rows_of(ctl, "busy")["grpc"]["refused_per_s"] > 0
         ctl("limit", "remove", "busy")
+        site.spread_limits()
         assert not is_limited(here)
+        assert not is_limited(there)
     with site.http("root") as http:
         assert 'quorate_limit_refused_total{rate="calls"} 0' not in (page := http.get("/metrics").text)
         assert 'quorate_limit_refused_total{rate="calls"}' in page
@@ -181,6 +193,7 @@ def test_a_user_above_the_limit_changes_nothing_but_keeps_leases_health_and_the_
         http.put("/v2/keys/alive", data={"value": "1", "ttl": "600"}).raise_for_status()
         caller.unary("KV/Put", rpc.PutRequest(key=b"large", value=bytes(100_000)))
         ctl("limit", "set", "spent", "--bytes=1kB")
+        site.spread_limits()
         revision = caller.unary("KV/Range", rpc.RangeRequest(key=b"large")).header.revision  # uses up a minute
 
         assert REFUSED == outcome(caller)
@@ -222,6 +235,7 @@ def test_a_user_above_the_limit_changes_nothing_but_keeps_leases_health_and_the_
             ("DELETE", "/v1/limits/spent", ""),
         ):
             assert http.request(method, path, content=body).is_success, path
+        site.spread_limits()
         assert outcome(caller) is None
 
 
