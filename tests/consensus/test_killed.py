@@ -14,7 +14,7 @@ from harness.faults.system_calls import needs_strace, places, run_killed
 from harness.nodes import servers
 from tests.consensus.starting import ENTRIES, SNAPSHOT, TERM, VOTE, begin
 
-pytestmark = [needs_strace, pytest.mark.timeout(300)]
+pytestmark = [needs_strace, pytest.mark.slow]  # a process for each file change
 
 
 @pytest.fixture

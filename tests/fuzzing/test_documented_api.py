@@ -11,6 +11,8 @@ from schemathesis.specs.openapi import checks
 from harness import seeds
 from harness.fuzzing.live import node
 
+pytestmark = pytest.mark.slow
+
 CHECKS: Final = [
     checks.status_code_conformance,
     checks.content_type_conformance,

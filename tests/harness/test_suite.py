@@ -12,6 +12,8 @@ import pytest
 
 from harness.nodes.servers import ROOT
 
+pytestmark = pytest.mark.slow  # each test runs a suite
+
 CONFTEST = 'pytest_plugins = ["harness.suite.failures", "harness.suite.replay", "harness.suite.skips"]\n'
 HEAD = """
 import os, signal, threading

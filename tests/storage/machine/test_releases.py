@@ -17,6 +17,8 @@ from quorate.wire.messages import EntryKind, Op
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
 from tests.storage.member import Member
 
+pytestmark = pytest.mark.slow  # each release is checked out and started
+
 SEED = seeds.drawn()
 ENTRIES = 2000
 
