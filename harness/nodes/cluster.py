@@ -97,7 +97,7 @@ def paused(node: Node, *services: Service) -> Iterator[None]:
 
 @contextmanager
 def without_watchdog(node: Node) -> Iterator[None]:
-    """Stop the supervisor. Its verdicts stay as they are, and it kills no paused service, however long the block takes."""
+    """Stop the supervisor for the block. Its verdicts stay as they are, and it kills no paused service."""
     assert node.process is not None
     with _stopped([node.process.pid]):
         yield
