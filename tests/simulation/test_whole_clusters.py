@@ -90,7 +90,7 @@ def test_a_member_that_is_added_late_gets_a_machine() -> None:
     assert "" == outcome.violation
 
 
-@pytest.mark.parametrize(("seed", "places"), [(5, ["database", "machine"]), (17, ["log"])])
+@pytest.mark.parametrize(("seed", "places"), [(5, ["database", "machine"]), (8, ["log"])])
 def test_a_member_with_an_old_disk_gets_all_data_again(seed: int, places: list[str]) -> None:
     outcome = run(draw(seed, kinds=("lost past",), length=12 * SECOND).without(nodes=3))
     assert "" == outcome.violation

@@ -151,7 +151,9 @@ class ConsensusHost:
         driver, member = self.driver, self.member
         if driver is None or member is None or member.rejoining.is_recovering or member.rebuilding.is_waiting:
             return False
-        return driver.stream.has(max(1, driver.core.commit_index))
+        state = self.node.storage.state  # not its report, which comes late after a small batch
+        applied_index = min(driver.stream.delivered_index, state.database.marks.applied_index) if state else 0
+        return driver.stream.is_open and applied_index >= max(1, driver.core.commit_index)
 
     def _removed(self) -> None:
         if not self.is_removed:
