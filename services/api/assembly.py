@@ -155,7 +155,7 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
 
         collectors = CallMetrics(calls.tallies, server.traffic), ProbeMetrics(outcomes), WatchMetrics(watches)
         of_clients = ClientMetrics(server.clients, calls.limiter)
-        return Metrics(feature_states(config.feature_gates), *collectors, of_clients, *filter(None, [expiry]))
+        return Metrics(feature_states(config.feature_gates), *collectors, of_clients, expiry=expiry)
 
     outcomes = Outcomes()
     server = GrpcServer(calls, limits_of(config))

@@ -17,14 +17,13 @@ from dataclasses import asdict, dataclass
 from math import inf
 from typing import Final, NamedTuple, TypeVar
 
-from prometheus_client import generate_latest
-
 from quorate.api.calls.node_view import NodeView
 from quorate.doctor import backup, member, samples
 from quorate.doctor.findings import Answer, Finding
 from quorate.doctor.samples import Samples
 from quorate.node.backup_state import State
 from quorate.node.disk import quarantine
+from quorate.node.metrics import render
 from quorate.node.places import RENDERED_FILE
 from quorate.node.process import board
 from quorate.node.settings.config import Config
@@ -197,7 +196,7 @@ def _machine(config: Config | None) -> Machine:
     if config.cert_file or config.auto_tls:
         from quorate.node.tls import expiry, policy
 
-        machine.certificates = generate_latest(expiry.Expiry("client", policy.client_side(config))).decode()
+        machine.certificates = render(expiry.Expiry("client", policy.client_side(config)).collect())
     if config.backup_to:
         machine.backup_state = State.load(config.run_path)
         machine.backup_age_s = machine.backup_state.age_s(config.run_path)

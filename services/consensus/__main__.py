@@ -8,7 +8,6 @@ import os
 import random
 import socket
 import ssl
-from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,6 +18,7 @@ from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.member import Host, LocalMember
 from quorate.consensus.members.membership import Membership, known_membership
+from quorate.consensus.metrics import Metrics
 from quorate.consensus.peers.connections import Contexts, listen
 from quorate.consensus.peers.handshake import REMOVED_TEXT
 from quorate.consensus.peers.port import ClientCalls, Handlers, PeerPort
@@ -36,7 +36,6 @@ from quorate.consensus.start.new_cluster import TERMS_APART_MAX
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET, SEGMENT_VARIABLE
 from quorate.node.process import board, lifecycle, memory
-from quorate.node.process.late_metrics import LateMetrics
 from quorate.node.process.lifecycle import OperatorError, StartAgain
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
@@ -76,7 +75,6 @@ class Process:
         started = {member.id for member in known.members.values() if member.client_urls}
         self._peers = Peers(loop, settings, known, started, lambda: self.member.driver, self.removed.set)
         self.round_trips = RoundTrips(self._peers)
-        self._metrics = LateMetrics("quorate.consensus.metrics", self._collector, self._wake)
         host = Host(self.removed.set, self._read_metrics, self._traffic, board.delivered())
         rng = random.Random(start.meta.member_id ^ system.clock.time_ns())  # noqa: S311 - no secret
         self.member: LocalMember = LocalMember(config, start, endpoint, self._peers, host, rng)
@@ -101,18 +99,8 @@ class Process:
         driver = self.member.driver
         return traffic_json(self._peers, self.round_trips, driver.intake.received_appends, driver.wal.syncs)
 
-    def _read_metrics(self, reply: Callable[[bytes], None]) -> None:
-        self._metrics.request(reply)
-        self._metrics.answer()
-
-    def _wake(self) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has stopped meanwhile
-            self._loop.call_soon_threadsafe(self._metrics.answer)  # the next turn sends the answers
-
-    def _collector(self) -> Callable[[], bytes]:
-        from quorate.consensus.metrics import Metrics
-
-        return Metrics(self.member, self._peers, self._receiver, self.round_trips, self._expiry).render
+    def _read_metrics(self) -> bytes:
+        return Metrics(self.member, self._peers, self._receiver, self.round_trips, self._expiry).render()
 
 
 async def main(config: Config) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, MutableSequence
-from functools import partial
 from typing import NamedTuple
 
 from quorate.consensus.cluster.attributes import AttributePublisher, Gate
@@ -38,7 +37,7 @@ class Host(NamedTuple):
     """The tasks that a member leaves to its process."""
 
     on_removed: Callable[[], None] = lambda: None
-    read_metrics: Callable[[Callable[[bytes], None]], None] = lambda answer: answer(b"")  # answers now or later
+    read_metrics: Callable[[], bytes] = bytes
     traffic: Callable[[], str] = str  # JSON for the v2 API
     delivered: MutableSequence[int] | None = None  # `board.delivered`
 
@@ -113,7 +112,7 @@ class LocalMember:
             case Kind.CLIENTS:
                 self._workers.relay(body)
             case Kind.METRICS_READ:
-                self._host.read_metrics(partial(channel.send, Kind.METRICS, body))
+                channel.send(Kind.METRICS, body, self._host.read_metrics())
             case Kind.RESULTS:
                 self.inquiries.on_results(body)
             case _:

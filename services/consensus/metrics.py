@@ -5,25 +5,23 @@ requested.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
-
-from prometheus_client import CollectorRegistry, generate_latest
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
+from typing import TYPE_CHECKING, Final
 
 from quorate.consensus.member import LocalMember
 from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
 from quorate.consensus.peers.traffic import RoundTrips
 from quorate.consensus.peers.transport import RETRY_S_MAX, Peers
 from quorate.consensus.raft.messages import NOBODY
-from quorate.node.tls.expiry import Expiry
+from quorate.node.metrics import Metric, counter, gauge, histogram, render
 from quorate.wire import system
+
+if TYPE_CHECKING:
+    from quorate.node.tls.expiry import Expiry  # it loads cryptography, which only TLS needs
 
 DIALLED_S: Final = 3 * RETRY_S_MAX  # a member that has just returned is dialled again within this time
 
 
-class Metrics(Collector):
+class Metrics:
     """Collects metrics from the parts of a running member."""
 
     def __init__(
@@ -39,14 +37,11 @@ class Metrics(Collector):
         self._peers = peers
         self._receiver = receiver
         self._round_trips = round_trips
-        self.registry = CollectorRegistry(auto_describe=False)
-        self.registry.register(self)
-        if expiry is not None:
-            self.registry.register(expiry)
+        self._expiry = expiry
 
     def render(self) -> bytes:
         """The metrics in Prometheus' text format."""
-        return generate_latest(self.registry)
+        return render(self.collect()).encode()
 
     def collect(self) -> Iterator[Metric]:
         """Collect all current values."""
@@ -59,13 +54,15 @@ class Metrics(Collector):
         yield from self._healing()
         yield from self._levels()
         yield from self._faults()
+        if self._expiry is not None:
+            yield from self._expiry.collect()
 
     def _server(self) -> Iterator[Metric]:
         driver = self._driver
         core, own, stream, reads = driver.core, driver.replica.own, driver.stream, driver.reads
         promotions = self._member.calls.promotions
         pending = core.last_index - core.commit_index + driver.proposals.waiting
-        prefix, gauge, counter = "etcd_server_", GaugeMetricFamily, CounterMetricFamily
+        prefix = "etcd_server_"
         for family, name, text, value in (
             (gauge, "has_leader", "Whether or not a leader exists.", core.leader_id != NOBODY),
             (gauge, "is_leader", "Whether or not this member is a leader.", driver.replica.is_leader),
@@ -87,114 +84,102 @@ class Metrics(Collector):
             (counter, "learner_promote_successes", "Learners promoted.", promotions.succeeded),
         ):
             yield family(prefix + name, text, value=value)
-        refused = GaugeMetricFamily(
-            prefix + "learner_promote_failures", "Learners that could not be promoted.", labels=["Reason"]
-        )
+        refused = gauge(prefix + "learner_promote_failures", "Learners that could not be promoted.", labels=["Reason"])
         for reason, count in sorted(promotions.failed.items()):
-            refused.add_metric([reason], count)
+            refused.add([reason], count)
         yield refused
-        server_id = GaugeMetricFamily(prefix + "id", "The member id.", labels=["server_id"])
-        server_id.add_metric([f"{driver.member_id:x}"], 1)
+        server_id = gauge(prefix + "id", "The member id.", labels=["server_id"])
+        server_id.add([f"{driver.member_id:x}"], 1)
         yield server_id
         if driver.membership.cluster_version:
-            version = GaugeMetricFamily("etcd_cluster_version", "The cluster version.", labels=["cluster_version"])
-            version.add_metric([driver.membership.cluster_version.rpartition(".")[0]], 1)
+            version = gauge("etcd_cluster_version", "The cluster version.", labels=["cluster_version"])
+            version.add([driver.membership.cluster_version.rpartition(".")[0]], 1)
             yield version
 
     def _learners(self) -> Metric:
         count = sum(member.is_learner for member in self._driver.membership.members.values())
-        return GaugeMetricFamily("quorate_learners", "Members that wait for their promotion.", value=count)
+        return gauge("quorate_learners", "Members that wait for their promotion.", value=count)
 
     def _levels(self) -> Iterator[Metric]:
-        yield GaugeMetricFamily(
+        yield gauge(
             "quorate_feature_level",
             "The level of features that the cluster uses; members that do not know it get no new data.",
             value=self._driver.membership.level.number,
         )
-        yield GaugeMetricFamily(
+        yield gauge(
             "quorate_members_too_old",
             "Connected members that do not know this level.",
             value=len(self._member.gate.too_old()),
         )
 
     def _faults(self) -> Iterator[Metric]:
-        full = GaugeMetricFamily(
-            "quorate_disk_full", "Whether a full disk makes this member refuse writes.", labels=["of"]
-        )
-        full.add_metric(["log"], not self._driver.space.has_space)
+        full = gauge("quorate_disk_full", "Whether a full disk makes this member refuse writes.", labels=["of"])
+        full.add(["log"], not self._driver.space.has_space)
         yield full
-        one_way = GaugeMetricFamily(
+        one_way = gauge(
             "quorate_peer_url_unreachable", "Whether a connected member cannot be dialled at its URL.", labels=["To"]
         )
         for member_id, peer in self._peers.peers.items():
             is_settled = peer.active_since is not None and system.clock.monotonic() - peer.active_since > DIALLED_S
             is_dialled = any(link.outgoing for link in peer.links.values())
-            one_way.add_metric([f"{member_id:x}"], is_settled and not is_dialled and bool(peer.complaints))
+            one_way.add([f"{member_id:x}"], is_settled and not is_dialled and bool(peer.complaints))
         yield one_way
 
     def _healing(self) -> Iterator[Metric]:
-        yield GaugeMetricFamily(
+        yield gauge(
             "quorate_recovering",
             "Whether this member lost its log or its database and has not got it back yet.",
             value=self._member.rejoining.is_recovering or self._member.rebuilding.is_waiting,
         )
-        recoveries = CounterMetricFamily(
-            "quorate_recoveries", "How often this member got back what was damaged.", labels=["what"]
-        )
-        recoveries.add_metric(["log"], self._member.rejoining.recoveries)
-        recoveries.add_metric(["database"], self._member.rebuilding.rebuilt)
+        recoveries = counter("quorate_recoveries", "How often this member got back what was damaged.", labels=["what"])
+        recoveries.add(["log"], self._member.rejoining.recoveries)
+        recoveries.add(["database"], self._member.rebuilding.rebuilt)
         yield recoveries
 
     def _log(self) -> Iterator[Metric]:
         wal = self._driver.wal
         yield wal.syncs.metric("etcd_disk_wal_fsync_duration_seconds", "How long the log waits for the disk.")
         yield wal.writes.metric("etcd_disk_wal_write_duration_seconds", "Writes to the log, without the wait.")
-        yield GaugeMetricFamily("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", value=wal.written_bytes)
+        yield gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", value=wal.written_bytes)
 
     def _round_trip_times(self) -> Metric:
-        histogram = HistogramMetricFamily(
-            "etcd_network_peer_round_trip_time_seconds", "Round trips between members.", labels=["To"]
-        )
+        times = histogram("etcd_network_peer_round_trip_time_seconds", "Round trips between members.", labels=["To"])
         for member_id, durations in self._round_trips.durations.items():
-            histogram.add_metric([f"{member_id:x}"], durations.cumulated(), durations.total)
-        return histogram
+            times.add_buckets([f"{member_id:x}"], durations.cumulated(), durations.total)
+        return times
 
     def _lags(self) -> Metric:
         """Empty on members that do not lead."""
         core = self._driver.core
-        behind = GaugeMetricFamily(
-            "quorate_member_entries_behind", "Log entries that a member does not have yet.", labels=["To"]
-        )
+        behind = gauge("quorate_member_entries_behind", "Log entries that a member does not have yet.", labels=["To"])
         for member_id, progress in core.progress().items():
-            behind.add_metric([f"{member_id:x}"], max(0, core.last_index - progress.match_index))
+            behind.add([f"{member_id:x}"], max(0, core.last_index - progress.match_index))
         return behind
 
     def _network(self) -> Iterator[Metric]:
         local = f"{self._driver.member_id:x}"
         prefix = "etcd_network_"
-        known = GaugeMetricFamily(prefix + "known_peers", "The other members.", labels=["Local", "Remote"])
-        active = GaugeMetricFamily(prefix + "active_peers", "Connected members.", labels=["Local", "Remote"])
-        lost = CounterMetricFamily(
-            prefix + "disconnected_peers", "Connections that were lost.", labels=["Local", "Remote"]
-        )
-        sent = CounterMetricFamily(prefix + "peer_sent_bytes", "Bytes sent to a member.", labels=["To"])
-        received = CounterMetricFamily(prefix + "peer_received_bytes", "Bytes a member sent.", labels=["From"])
-        failed = CounterMetricFamily(prefix + "peer_sent_failures", "Messages that were dropped.", labels=["To"])
+        known = gauge(prefix + "known_peers", "The other members.", labels=["Local", "Remote"])
+        active = gauge(prefix + "active_peers", "Connected members.", labels=["Local", "Remote"])
+        lost = counter(prefix + "disconnected_peers", "Connections that were lost.", labels=["Local", "Remote"])
+        sent = counter(prefix + "peer_sent_bytes", "Bytes sent to a member.", labels=["To"])
+        received = counter(prefix + "peer_received_bytes", "Bytes a member sent.", labels=["From"])
+        failed = counter(prefix + "peer_sent_failures", "Messages that were dropped.", labels=["To"])
         for member_id, peer in self._peers.peers.items():
             remote = f"{member_id:x}"
-            known.add_metric([local, remote], 1)
-            active.add_metric([local, remote], peer.active_since is not None)
-            lost.add_metric([local, remote], peer.disconnects)
-            sent.add_metric([remote], self._peers.sent_bytes(member_id))
-            received.add_metric([remote], self._peers.received_bytes(member_id))
-            failed.add_metric([remote], peer.sent_failures)
+            known.add([local, remote], 1)
+            active.add([local, remote], peer.active_since is not None)
+            lost.add([local, remote], peer.disconnects)
+            sent.add([remote], self._peers.sent_bytes(member_id))
+            received.add([remote], self._peers.received_bytes(member_id))
+            failed.add([remote], peer.sent_failures)
         yield from (known, active, lost, sent, received, failed)
         for name, value in (
             ("snapshot_send_success", self._driver.snapshots.sent),
             ("snapshot_send_failures", self._driver.snapshots.send_failures),
             ("snapshot_receive_success", self._receiver.received),
         ):
-            yield CounterMetricFamily(prefix + name, "Snapshots between members.", value=value)
+            yield counter(prefix + name, "Snapshots between members.", value=value)
         for name, text, durations in (
             ("save_total", "Receiving an image and making it durable.", self._receiver.saves),
             ("fsync", "Waiting for the disk at the end of that.", self._receiver.syncs),

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from itertools import accumulate
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from prometheus_client.core import HistogramMetricFamily
+from quorate.node.metrics import Metric, histogram
 
 
 class Buckets:
@@ -29,10 +27,8 @@ class Buckets:
         """(upper bound, number of values up to it) pairs, as Prometheus expects them."""
         return list(zip([*map(str, self.bounds), "+Inf"], accumulate(self.counts), strict=True))
 
-    def metric(self, name: str, text: str) -> HistogramMetricFamily:
+    def metric(self, name: str, text: str) -> Metric:
         """The histogram under this name."""
-        from prometheus_client.core import HistogramMetricFamily  # only for metrics: the import costs memory
-
-        histogram = HistogramMetricFamily(name, text)
-        histogram.add_metric([], self.cumulated(), self.total)
-        return histogram
+        metric = histogram(name, text)
+        metric.add_buckets((), self.cumulated(), self.total)
+        return metric

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
-from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
+from quorate.node.metrics import Metric, counter, gauge, histogram, of_process, render
 from quorate.proto import rpc_pb2
 from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.apply import Applier
@@ -18,7 +14,7 @@ from quorate.storage.read_requests import ReadHandler
 from quorate.storage.reads.readers import Readers
 
 
-class Metrics(Collector):
+class Metrics:
     """Collects metrics from the parts of the running process."""
 
     def __init__(
@@ -29,7 +25,7 @@ class Metrics(Collector):
         compaction: Compaction,
         readers: Readers,
         vacuum: Vacuum,
-        slow_applies: Callable[[], int],
+        slow_applies: int,
     ) -> None:
         self._state = state
         self._applier = applier
@@ -38,23 +34,21 @@ class Metrics(Collector):
         self._readers = readers
         self._vacuum = vacuum
         self._slow_applies = slow_applies
-        self._registry = CollectorRegistry(auto_describe=False)
-        self._registry.register(self)
-        ProcessCollector(registry=self._registry)
 
     def render(self) -> bytes:
         """Prometheus' text format."""
-        return generate_latest(self._registry)
+        return render(self.collect()).encode()
 
     def collect(self) -> Iterator[Metric]:
         """All metrics with their current values."""
-        yield CounterMetricFamily(
-            "etcd_server_slow_apply", "Entries that took longer to apply than expected.", value=self._slow_applies()
+        yield counter(
+            "etcd_server_slow_apply", "Entries that took longer to apply than expected.", value=self._slow_applies
         )
         yield from self._mvcc()
         yield from self._debugging()
         yield from self._leases_and_alarms()
         yield from self._disk()
+        yield from of_process()
 
     def _mvcc(self) -> Iterator[Metric]:
         prefix = "etcd_mvcc_"
@@ -64,10 +58,10 @@ class Metrics(Collector):
             ("db_total_size_in_use_in_bytes", "Of it without free pages.", database.size_in_use_bytes),
             ("db_open_read_transactions", "Reads on reader threads.", self._readers.running),
         ):
-            yield GaugeMetricFamily(prefix + name, text, value=value)
+            yield gauge(prefix + name, text, value=value)
         counts = self._applier.counts
         for name, count in (counts | {"txn": counts["txn"] + self._reads.txns, "range": self._reads.ranges}).items():
-            yield CounterMetricFamily(prefix + name, f"Operations of the kind {name}.", value=count)
+            yield counter(prefix + name, f"Operations of the kind {name}.", value=count)
 
         yield self._range_durations()
         times = self._state.hashes
@@ -76,15 +70,15 @@ class Metrics(Collector):
 
     def _range_durations(self) -> Metric:
         reads, later = self._reads, self._readers.range_seconds
-        family = HistogramMetricFamily(
+        family = histogram(
             "etcd_server_range_duration_seconds", "Ranges. Reads of one key count as 0 s.", labels=["success"]
         )
         quick = reads.ranges - reads.timed_ranges
         pairs = zip(reads.range_seconds.cumulated(), later.cumulated(), strict=True)
         good = [(bound, quick + count + slow) for (bound, count), (_, slow) in pairs]
-        family.add_metric(["true"], good, reads.range_seconds.total + later.total)
+        family.add_buckets(["true"], good, reads.range_seconds.total + later.total)
         if (failed := reads.failed_range_seconds).total:
-            family.add_metric(["false"], failed.cumulated(), failed.total)
+            family.add_buckets(["false"], failed.cumulated(), failed.total)
         return family
 
     def _debugging(self) -> Iterator[Metric]:
@@ -98,8 +92,8 @@ class Metrics(Collector):
             ("total_put_size_in_bytes", "Keys and values put.", self._applier.put_bytes),
             ("db_compaction_last", "Unix time at which a compaction ended, 0 for never.", compaction.ended_at),
         ):
-            yield GaugeMetricFamily(prefix + name, text, value=value)
-        yield CounterMetricFamily(
+            yield gauge(prefix + name, text, value=value)
+        yield counter(
             prefix + "db_compaction_keys", "Records that compaction dropped.", value=compaction.records_dropped
         )
         yield compaction.slice_ms.metric(prefix + "db_compaction_pause_duration_milliseconds", "A slice of compaction.")
@@ -109,27 +103,21 @@ class Metrics(Collector):
         state = self._state
         lessor = state.lessor
         for name, value in (("granted", lessor.granted), ("revoked", lessor.revoked), ("renewed", lessor.renewed)):
-            yield CounterMetricFamily(f"etcd_debugging_lease_{name}", f"Leases {name}.", value=value)
+            yield counter(f"etcd_debugging_lease_{name}", f"Leases {name}.", value=value)
         yield lessor.ttls.metric("etcd_debugging_lease_ttl_total", "TTL of leases in seconds.")
-        yield CounterMetricFamily("etcd_debugging_server_lease_expired", "Leases expired.", value=lessor.expired)
-        yield GaugeMetricFamily("etcd_debugging_auth_revision", "The auth revision.", value=state.auth.revision)
-        yield GaugeMetricFamily(
-            "etcd_server_quota_backend_bytes", "The quota, 0 for none.", value=state.space.quota_bytes or 0
-        )
-        alarms = GaugeMetricFamily(
-            "etcd_debugging_server_alarms", "Alarms that are on.", labels=["server_id", "alarm_type"]
-        )
+        yield counter("etcd_debugging_server_lease_expired", "Leases expired.", value=lessor.expired)
+        yield gauge("etcd_debugging_auth_revision", "The auth revision.", value=state.auth.revision)
+        yield gauge("etcd_server_quota_backend_bytes", "The quota, 0 for none.", value=state.space.quota_bytes or 0)
+        alarms = gauge("etcd_debugging_server_alarms", "Alarms that are on.", labels=["server_id", "alarm_type"])
         for kind, member_id in sorted(state.alarms.active):
-            alarms.add_metric([f"{member_id:x}", rpc_pb2.AlarmType.DESCRIPTOR.values_by_number[kind].name], 1)
+            alarms.add([f"{member_id:x}", rpc_pb2.AlarmType.DESCRIPTOR.values_by_number[kind].name], 1)
         yield alarms
 
     def _disk(self) -> Iterator[Metric]:
         prefix = "etcd_disk_"
         database = self._state.store.database
-        full = GaugeMetricFamily(
-            "quorate_disk_full", "Whether a full disk makes this member refuse writes.", labels=["of"]
-        )
-        full.add_metric(["database"], self._state.space.disk_is_full)
+        full = gauge("quorate_disk_full", "Whether a full disk makes this member refuse writes.", labels=["of"])
+        full.add(["database"], self._state.space.disk_is_full)
         yield full
         for name, text, durations in (
             ("commit", "A transaction of the database.", database.commit_seconds),
@@ -137,4 +125,4 @@ class Metrics(Collector):
             ("defrag", "Giving free space of the database back.", self._vacuum.seconds),
         ):
             yield durations.metric(f"{prefix}backend_{name}_duration_seconds", text)
-        yield GaugeMetricFamily(prefix + "defrag_inflight", "Whether space is given back.", value=self._vacuum.is_due)
+        yield gauge(prefix + "defrag_inflight", "Whether space is given back.", value=self._vacuum.is_due)

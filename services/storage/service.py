@@ -10,16 +10,13 @@ from __future__ import annotations
 
 import os
 import select
-from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 from quorate.node.clock import Clock
 from quorate.node.disk import quarantine
 from quorate.node.logs import Log
 from quorate.node.process import board
-from quorate.node.process.late_metrics import LateMetrics
 from quorate.node.settings.config import Config
 from quorate.storage.answers import Answers
 from quorate.storage.background import Background
@@ -31,6 +28,7 @@ from quorate.storage.db.scrub import Scrub
 from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
+from quorate.storage.metrics import Metrics
 from quorate.storage.mvcc.compaction import Compaction
 from quorate.storage.mvcc.events import History
 from quorate.storage.proposer import OwnRequests, Proposer
@@ -144,7 +142,6 @@ class Service:
         self._own_requests = OwnRequests(self.proposer, state.headers, endpoint.incarnation, self._consensus)
         self._direct_reads = DirectReads(self._consensus)
         self._position = PositionReports(config.election_timeout / 1000)
-        self._metrics = LateMetrics("quorate.storage.metrics", self._collector, self._poller.wake)
         if self.vacuum.request_at_start(config.bootstrap_defrag_threshold_megabytes * MEBIBYTE):
             log.info("defragmenting after the start", size_bytes=state.database.size_bytes)
 
@@ -306,7 +303,7 @@ class Service:
                 case Kind.HISTORY_READ:
                     self._read_history(History(self.state.store, unpack_history_read(body)))
                 case Kind.METRICS_READ:
-                    self._metrics.request(partial(channel.send, Kind.METRICS, body[:8]))
+                    channel.send(Kind.METRICS, body[:8], self._metrics())
                 case Kind.SNAPSHOT_REQUEST:
                     self.snapshots.create()
                 case Kind.DISOWN:
@@ -393,11 +390,9 @@ class Service:
         facts = {"took": f"{took_s:.6f}s", "expected-duration": f"{self._slow_apply_s:g}s"}
         self._log.warn("apply request took too long", **facts, index=index, size_bytes=size_bytes)
 
-    def _collector(self) -> Callable[[], bytes]:
-        from quorate.storage.metrics import Metrics
-
+    def _metrics(self) -> bytes:
         parts = self.applier, self.reads, self.compaction, self.readers, self.vacuum
-        return Metrics(self.state, *parts, lambda: self.slow_applies).render
+        return Metrics(self.state, *parts, self.slow_applies).render()
 
     # --- sending -----------------------------------------------------------------------------------------------------
 
@@ -409,8 +404,6 @@ class Service:
         self.readers.collect()
         self.answers.answer_v2_waits(self.state.now)
         self.answers.send_late()
-        if self._metrics.waiting:
-            self._metrics.answer()
 
     def _read_history(self, history: History) -> None:
         incarnation = self._watch.peer_incarnation

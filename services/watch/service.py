@@ -7,6 +7,7 @@ from typing import Final, Protocol
 
 from quorate.node.clock import Clock
 from quorate.node.logs import Log
+from quorate.node.metrics import gauge, render
 from quorate.node.process import board
 from quorate.watch.broadcaster import NO_GROUP, Hub
 from quorate.watch.groups import Fan, Group, Worker
@@ -139,12 +140,8 @@ class Service:
         """The metrics of this process as Prometheus text. The api workers count the watchers."""
         groups = sum(len(worker.groups) for worker in self._workers.values())
         streams = sum(len(worker.streams) for worker in self._workers.values())
-        return (
-            "# TYPE etcd_debugging_mvcc_watch_stream_total gauge\n"
-            f"etcd_debugging_mvcc_watch_stream_total {streams}\n"
-            "# TYPE quorate_watch_groups gauge\n"
-            f"quorate_watch_groups {groups}\n"
-        )
+        of_streams = gauge("etcd_debugging_mvcc_watch_stream_total", "Streams of watchers.", streams)
+        return render((of_streams, gauge("quorate_watch_groups", "Groups of watchers with equal events.", groups)))
 
 
 def perform(hub: Hub, worker: Worker, body: bytes) -> None:

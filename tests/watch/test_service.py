@@ -209,5 +209,5 @@ def test_the_metrics_count_groups_and_streams(node: Neighbours) -> None:
     node.until(lambda: len(waiter.keys) == 1)
     node.api.channels[Address(Part.WATCH)].send(Kind.METRICS_READ, bytes(8))
     node.until(lambda: bool(node.figures))
-    assert b"\nquorate_watch_groups 1\n" in node.figures
-    assert b"\netcd_debugging_mvcc_watch_stream_total 1\n" in node.figures
+    assert b"\nquorate_watch_groups 1.0\n" in node.figures
+    assert b"\netcd_debugging_mvcc_watch_stream_total 1.0\n" in node.figures

@@ -86,7 +86,7 @@ class ThisNode:
         return rpc_pb2.LeaseLeasesResponse.FromString(body)
 
     async def figures(self) -> str:
-        """JSON about the member's traffic; see `consensus.metrics.traffic`. Raises CallFailed."""
+        """JSON about the member's traffic; see `consensus.peers.traffic`. Raises CallFailed."""
         body = await self._ask_consensus(ClusterOp.TRAFFIC)
         return str(StringValue.FromString(body).value)
 

@@ -1,9 +1,11 @@
 """The metrics of one api worker. Calls are counted in plain numbers (`calls.counters`), which a scrape reads."""
 
+from __future__ import annotations
+
 import resource
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from google.protobuf.descriptor import MethodDescriptor
 from prometheus_client import CollectorRegistry, Gauge, ProcessCollector, disable_created_metrics, generate_latest
@@ -14,10 +16,14 @@ from quorate.api.calls.counters import REQUESTS, Outcomes, Tally, Traffic
 from quorate.api.calls.limiter import Limiter
 from quorate.api.calls.watches import Watches
 from quorate.api.clients.lines import Clients
+from quorate.node.metrics import render
 from quorate.node.settings.features import FEATURE_GATES
 from quorate.proto.methods import METHODS
 from quorate.wire.errors import Code
 from quorate.wire.versions import ETCD_VERSION
+
+if TYPE_CHECKING:
+    from quorate.node.tls.expiry import Expiry
 
 NETSTAT: Final = Path("/proc/self/net/netstat")
 
@@ -131,7 +137,8 @@ class ProbeMetrics(Collector):
 class Metrics:
     """The metrics of this process, of the feature gates, and of the given collectors."""
 
-    def __init__(self, features: Mapping[str, bool], *collectors: Collector) -> None:
+    def __init__(self, features: Mapping[str, bool], *collectors: Collector, expiry: Expiry | None = None) -> None:
+        self._expiry = expiry
         self.registry = CollectorRegistry()
         for collector in (ProcessCollector(registry=None), NetworkBytes(), *collectors):
             self.registry.register(collector)
@@ -153,7 +160,7 @@ class Metrics:
 
     def text(self) -> str:
         """This worker's own metrics as Prometheus text."""
-        return generate_latest(self.registry).decode()
+        return generate_latest(self.registry).decode() + render(self._expiry.collect() if self._expiry else ())
 
 
 def grpc_types() -> dict[str, str]:

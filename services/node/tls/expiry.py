@@ -9,11 +9,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from cryptography import x509
-from prometheus_client.core import GaugeMetricFamily
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
 
 from quorate.node import logs
+from quorate.node.metrics import Metric, gauge
 from quorate.node.tls.contexts import loaded_certificates
 from quorate.node.tls.policy import TlsFiles
 
@@ -24,36 +22,30 @@ WARN_FRACTION: Final = 3  # warn in the last third of a short certificate's life
 CHECK_EVERY_S: Final = 24 * 3600.0
 
 
-class Expiry(Collector):
-    """The certificates of one side of this process, as a collector for Prometheus."""
+class Expiry:
+    """The certificates of one side of this process."""
 
     def __init__(self, side: str, files: TlsFiles) -> None:
         named = (files.cert_file, files.client_cert_file, files.trusted_ca_file)
         self._side = side
         self._paths = [path for path in dict.fromkeys(named) if path]
 
-    def describe(self) -> list[Metric]:
-        """Return nothing, because registering the collector must not read files."""
-        return []
-
     def collect(self) -> Iterator[Metric]:
         """Days left of the first certificate to expire in each file, negative when it has expired, and its life."""
-        family = GaugeMetricFamily(
+        family = gauge(
             "quorate_certificate_days_left",
             "Days until a certificate in use expires.",
             labels=["side", "file"],
         )
-        life = GaugeMetricFamily(
-            "quorate_certificate_days_valid", "Days from its beginning to its end.", labels=["side", "file"]
-        )
+        life = gauge("quorate_certificate_days_valid", "Days from its beginning to its end.", labels=["side", "file"])
         now = datetime.now(UTC)
         for path in self._paths:
             certificate = _read(path)
             if certificate is not None:
                 left = certificate.not_valid_after_utc - now
-                family.add_metric([self._side, path], round(left / timedelta(days=1), 3))
+                family.add([self._side, path], round(left / timedelta(days=1), 3))
                 valid = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-                life.add_metric([self._side, path], round(valid / timedelta(days=1), 3))
+                life.add([self._side, path], round(valid / timedelta(days=1), 3))
         yield from (family, life)
 
     def warn(self, now: datetime | None = None) -> None:

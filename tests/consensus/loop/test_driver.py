@@ -84,7 +84,7 @@ def test_reads_see_the_writes_before_them(tmp_path: Path) -> None:
 
 def test_metrics_have_etcds_names(tmp_path: Path) -> None:
     async def scenario() -> None:
-        host = Host(read_metrics=lambda answer: answer(metrics.render()))
+        host = Host(read_metrics=lambda: metrics.render())
         async with local_member(tmp_path, host=host) as made:
             loop, driver, calls = asyncio.get_running_loop(), made.driver, made.calls
             settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)

@@ -11,10 +11,12 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from prometheus_client.parser import text_string_to_metric_families
 
 from harness.tls.authority import DAY, Authority
 from harness.tls.handshakes import shake
 from quorate.api.port.tls import ALPN
+from quorate.node.metrics import render
 from quorate.node.settings.config import Config
 from quorate.node.tls import certificates, checks, contexts, policy
 from quorate.node.tls.certificates import Purpose, Subject
@@ -371,7 +373,7 @@ def test_a_failed_load_is_repeated_and_the_metric_describes_what_is_served(autho
     old_context = current.context()
 
     def days_left() -> dict[str, float]:
-        family, _ = Expiry("client", files).collect()
+        family, _ = text_string_to_metric_families(render(Expiry("client", files).collect()))
         return {sample.labels["file"]: round(sample.value) for sample in family.samples}
 
     def refuse(*_arguments) -> None:

@@ -30,7 +30,7 @@ class ThisMember:
         return f"{member_id:x}" in (await self.traffic())["removed"]
 
     async def traffic(self) -> dict[str, Any]:
-        """See `consensus.metrics.traffic`. Raises CallFailed."""
+        """See `consensus.peers.traffic`. Raises CallFailed."""
         figures: dict[str, Any] = json.loads(await self._node.figures())
         return figures
 

@@ -21,7 +21,7 @@ class Source(Protocol):
     started_at: datetime
 
     async def traffic(self) -> dict[str, Any]:
-        """See `consensus.metrics.traffic`. Raises CallFailed."""
+        """See `consensus.peers.traffic`. Raises CallFailed."""
 
     def member_id(self) -> int: ...
 
