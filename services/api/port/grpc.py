@@ -510,8 +510,13 @@ class GrpcConnection(asyncio.Protocol):
             self._cancels.pop(stream_id, None)
             tally.finished(error)
 
+        def clogged() -> asyncio.Transport | None:
+            return self._transport if self._is_paused else None
+
         release = None if share is None else partial(self._fairness.finish, share, units, download.size_bytes)
-        self._long_answers[stream_id] = LongAnswer(download, self.engine, stream_id, self._flush_soon, release, ended)
+        self._long_answers[stream_id] = LongAnswer(
+            download, self.engine, stream_id, self._flush_soon, clogged, release, ended
+        )
         self._cancels[stream_id] = download.cancel
         if stream_id not in self.engine.streams.open:
             download.cancel()

@@ -7,7 +7,12 @@ which holds for every read.
 
 from __future__ import annotations
 
+import asyncio
+import fcntl
+import sys
+import termios
 from collections.abc import Callable
+from contextlib import suppress
 
 from quorate.api.calls.downloads import Download
 from quorate.api.http2.connection import Connection
@@ -17,7 +22,10 @@ from quorate.wire.errors import EtcdError
 
 
 class LongAnswer:
-    """The sink of a download on one stream. `release` frees the call's fair share, and is called once."""
+    """The sink of a download on one stream. `release` frees the call's fair share, and is called once.
+
+    `clogged` returns the transport while its buffer is full. Nothing is written then, so only the client empties it.
+    """
 
     def __init__(
         self,
@@ -25,6 +33,7 @@ class LongAnswer:
         engine: Connection,
         stream_id: int,
         flush: Callable[[], None],
+        clogged: Callable[[], asyncio.Transport | None],
         release: Callable[[], None] | None,
         ended: Callable[[EtcdError | None], None],
     ) -> None:
@@ -32,6 +41,7 @@ class LongAnswer:
         self._engine = engine
         self._stream_id = stream_id
         self._flush = flush
+        self._clogged = clogged
         self._release = release
         self._ended = ended
         engine.sender.send_framed(stream_id, prefix.pack(0, download.size_bytes))
@@ -43,7 +53,8 @@ class LongAnswer:
 
     @property
     def queued_bytes(self) -> int:
-        return self._engine.streams.queued_bytes_of(self._stream_id)
+        transport = self._clogged()
+        return self._engine.streams.queued_bytes_of(self._stream_id) + (_unread_bytes(transport) if transport else 0)
 
     def release(self) -> None:
         """Free the share now. A client that reads slowly must not keep other calls waiting."""
@@ -59,3 +70,12 @@ class LongAnswer:
         self.release()
         self._ended(error)
         self._flush()
+
+
+def _unread_bytes(transport: asyncio.Transport) -> int:
+    """The bytes in the transport and in its socket. The socket alone holds megabytes: minutes of a slow client."""
+    unread_bytes = transport.get_write_buffer_size()
+    if (socket := transport.get_extra_info("socket")) is not None:
+        with suppress(OSError, ValueError):  # it is closed
+            unread_bytes += int.from_bytes(fcntl.ioctl(socket.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+    return unread_bytes

@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import itertools
+import socket
 from collections.abc import AsyncIterator
 
 import h2.config
@@ -13,6 +15,7 @@ from harness.deadlines import until
 from harness.fakes.http2_peer import message, request_headers
 from quorate.api.calls import downloads
 from quorate.api.http2.limits import Limits
+from quorate.api.port import long_answers
 from quorate.proto.frames import REFUSED_STREAM
 from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.wire import errors
@@ -251,5 +254,35 @@ def test_a_caller_that_needs_the_whole_answer_has_room_for_all_of_it(is_compacte
                 door.fake.send_part(place, LAST_PART, b"c")
             await until(lambda: ends)
             assert [(errors.COMPACTED, b"") if is_compacted else (None, b"abc")] == ends
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("is_reading", [True, False])
+def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_reading: bool, monkeypatch) -> None:
+    unread = itertools.count(1 << 22, -is_reading)
+    monkeypatch.setattr(long_answers, "_unread_bytes", lambda _transport: next(unread))
+
+    async def scenario() -> None:
+        async with transfer() as one:
+            await one.stall()
+            (connection,) = one.door.server.connections
+            connection.pause_writing()
+            download = one.download
+            for minutes in range(3):
+                download.check(one.door.ring.now() + minutes * (downloads.STALL_S_MAX + 1), 30)
+            assert is_reading == (download.sink is not None)
+
+    run(scenario)
+
+
+def test_the_bytes_in_a_socket_count_as_unread() -> None:
+    async def scenario() -> None:
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            _, writer = await asyncio.open_connection(*server.getsockname())
+            writer.write(bytes(32 << 20))
+            assert writer.transport.get_write_buffer_size() < long_answers._unread_bytes(writer.transport) <= 32 << 20
+            writer.transport.abort()
+            assert 0 <= long_answers._unread_bytes(writer.transport)
 
     run(scenario)
