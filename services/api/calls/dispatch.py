@@ -102,6 +102,7 @@ class Work(IntEnum):
     WRITE = 0
     READ = 1
     LIST = 2
+    PROBE = 3  # the read of a health check, which makes no quiet client; the last kind
 
 
 class Route(NamedTuple):

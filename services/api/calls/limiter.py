@@ -40,10 +40,14 @@ def _any(_request: bytes) -> bool:
     return True
 
 
-def _reads_health_key(request: bytes) -> bool:
+def is_health_key(key: bytes) -> bool:
     """`etcdctl endpoint health` reads `health`, and Kubernetes reads `health` below its prefix."""
+    return key == b"health" or key.endswith(b"/health")
+
+
+def _reads_health_key(request: bytes) -> bool:
     read = RangeRequest.FromString(request)
-    return not read.range_end and read.key.rpartition(b"/")[2] == b"health"
+    return not read.range_end and is_health_key(read.key)
 
 
 def lists_alarms(request: bytes) -> bool:

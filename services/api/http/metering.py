@@ -36,6 +36,9 @@ SEARCHED_BYTES: Final = 1_024  # of a body, for its first key
 _FREE_IN_V1: Final = re.compile(
     r"\w+ /v1/(limits|clients|session|me|watch)(/|$)|GET /v1/(status|members)$|PUT /v1/leases/"
 )
+_PROBED_PATHS: Final = frozenset(  # monitoring polls them, which makes no quiet client
+    ("/v1/status", "/v1/members", *(path for path, method in PATHS.items() if method in PROBES and "KV" not in method))
+)
 _KEY_IN_PATH: Final = re.compile(rb"/v1/(?:keys|history)/(.+)|/v2/keys(/.*)")
 _KEY_IN_QUERY: Final = re.compile(rb"(?:^|&)(?:key|prefix)=([^&]+)")
 _KEY_IN_JSON: Final = re.compile(rb'"key"\s*:\s*"([^"\\]+)')
@@ -66,7 +69,7 @@ class Metered:
         usage_of, now = self._clients.usages.of, self._now
         usage = usage_of(client, now())
         usage.calls += 1
-        if api != "http":
+        if api != "http" and scope["path"] not in _PROBED_PATHS:
             self._clients.shares.note_quiet(now())
         usage.received_bytes += (head_bytes := len(scope["raw_path"]) + len(scope["query_string"]))
         weight = 1 if usage.calls <= SAMPLED_CALLS else 0 if usage.calls % SAMPLED_CALLS else SAMPLED_CALLS

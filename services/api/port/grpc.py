@@ -131,7 +131,8 @@ class GrpcServer:
         """Advance the timers of every connection. Call it about once a second."""
         for connection in list(self.connections):
             connection.tick(now)
-        self.shares.review((share for connection in self.connections for share in connection.shares), now)
+        without_probes = (share for connection in self.connections for share in connection.shares[: Work.PROBE])
+        self.shares.review(without_probes, now)
         self._limit_memory()
 
     def _limit_memory(self) -> None:

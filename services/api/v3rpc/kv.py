@@ -8,6 +8,7 @@ from typing import Any, Final
 from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamRoute, Work
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
+from quorate.api.calls.limiter import is_health_key
 from quorate.api.calls.protocols import (
     SMALL_PARTS,
     CallStream,
@@ -40,7 +41,7 @@ from quorate.wire.requests import (
 
 _PUT: Final = int(Op.PUT)  # looking up a member of an enum is slow in Python 3.11
 _RANGE: Final = int(Op.RANGE)
-_WRITE, _READ, _LIST = int(Work.WRITE), int(Work.READ), int(Work.LIST)
+_WRITE, _READ, _LIST, _PROBE = map(int, Work)
 
 
 def _write(_body: bytes) -> int:
@@ -48,7 +49,10 @@ def _write(_body: bytes) -> int:
 
 
 def _read_or_list(body: bytes) -> int:
-    return _READ if plain_range_key(body) else _LIST
+    key = plain_range_key(body)
+    if not key:
+        return _LIST
+    return _PROBE if is_health_key(key) else _READ
 
 
 def is_serializable(request: TxnRequest) -> bool:

@@ -7,15 +7,17 @@ from itertools import pairwise, product
 from random import Random
 from types import SimpleNamespace
 
+import httpx
 import pytest
 
 from harness.deadlines import until
 from quorate.api.clients import shares as rules
 from quorate.api.clients.shares import CONTENDED_UNITS, SHARE_UNITS, Share, Shares
+from quorate.api.http.metering import Metered
 from quorate.api.port import grpc as port
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from tests.api.worker import TIMEOUT_S, failure, get, put, run, unary, worker
+from tests.api.worker import TIMEOUT_S, failure, get, hello_app, put, run, unary, worker
 
 SMALL, LARGE = 100, 100_000
 FLOODS = {  # connections, calls of each, bytes of a request and of an answer
@@ -281,5 +283,39 @@ def test_a_call_that_is_cancelled_before_its_caller_is_known_returns_its_share()
             assert w.server.shares.units == 1
             w.fake.release()
             await until(lambda: not w.server.shares.units)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("key", "is_quiet"), [(b"health", False), (b"/registry/health", False), (b"unhealth", True)])
+def test_a_health_check_makes_no_quiet_client(key, is_quiet):
+    async def scenario():
+        async with worker() as w, w.channel() as channel:
+            for _ in range(2):
+                await get(channel, key)
+                w.server.tick(w.ring.now())
+            assert is_quiet == w.server.shares.is_contended
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("api", "path", "is_quiet"),
+    [
+        *(("http", path, False) for path in ("/health", "/readyz", "/metrics", "/v1/status", "/v1/members")),
+        *(("gateway", f"/v3/{path}", False) for path in ("maintenance/status", "cluster/member/list")),
+        ("http", "/v1/keys/a", True),
+        ("gateway", "/v3/kv/range", True),
+        ("v2", "/v2/keys/a", True),
+    ],
+)
+def test_monitoring_over_http_makes_no_quiet_client(api, path, is_quiet):
+    async def scenario():
+        async def app(scope, receive, send):
+            await Metered(w.calls, w.server.clients, api, hello_app)(scope, receive, send)
+
+        async with worker(app=app) as w, httpx.AsyncClient(trust_env=False) as client:
+            (await client.get(f"http://{w.address}{path}")).raise_for_status()
+            assert is_quiet == w.server.shares.is_contended
 
     run(scenario)
