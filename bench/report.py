@@ -47,10 +47,18 @@ class Row:
     goal: Goal
     baseline: float
     candidate: float
-    ratio: float
-    ratio_min: float
+    ratio_min: float  # of the single rounds
     ratio_max: float
     pairs: int
+
+    @property
+    def ratio(self) -> float:
+        """Of the medians, so that a table agrees with itself. It lies within the spread."""
+        return _ratio(self.baseline, self.candidate)
+
+    @property
+    def spread(self) -> str:
+        return f"{self.ratio_min:.2f} to {self.ratio_max:.2f}"
 
     @property
     def judged(self) -> float:
@@ -63,22 +71,25 @@ class Row:
         return self.goal.met(self.judged)
 
 
+def _ratio(baseline: float, candidate: float) -> float:
+    return candidate / baseline if baseline else inf
+
+
 def rows(case: Case, pairs: Sequence[Pair]) -> list[Row]:
-    """Medians over the rounds; the ratio is the median of the rounds' ratios."""
+    """Medians over the rounds."""
     judged = []
     for goal in case.goals:
         name = goal.figure
         both = [(a[name], b[name]) for a, b in pairs if name in a and name in b]
         if not both:
             continue
-        ratios = [b / a if a else inf for a, b in both]
+        ratios = [_ratio(a, b) for a, b in both]
         judged.append(
             Row(
                 case,
                 goal,
                 statistics.median(a for a, _ in both),
                 statistics.median(b for _, b in both),
-                statistics.median(ratios),
                 min(ratios),
                 max(ratios),
                 len(both),
@@ -110,10 +121,10 @@ def verdicts(judged: Sequence[Row], names: tuple[str, str]) -> str:
 
 def table(judged: Sequence[Row], names: tuple[str, str]) -> str:
     """A table for users, with a line for each figure."""
-    lines = [f"| case | figure | {names[0]} | {names[1]} | ratio |", "|---|---|---:|---:|---:|"]
+    lines = [f"| case | figure | {names[0]} | {names[1]} | ratio | spread |", "|---|---|---:|---:|---:|---:|"]
     for row in judged:
         figure = WORDS.get(row.goal.figure, row.goal.figure)
-        lines.append(f"| {row.case.title} | {figure} | {_amounts(row)} | {row.ratio:.2g} |")
+        lines.append(f"| {row.case.title} | {figure} | {_amounts(row)} | {row.ratio:.2f} | {row.spread} |")
     return "\n".join(lines)
 
 
@@ -121,15 +132,16 @@ def comparison(judged: Sequence[Row], names: tuple[str, str]) -> str:
     """A table for users of cases that all have the same figures: a line for each case, and the means."""
     compared = ("throughput", "p99_ms", "cpu_s")
     lines = [
-        f"| case | {names[0]} | {names[1]} | {' | '.join(WORDS[figure] for figure in compared)} |",
-        "|---|---:|---:|---:|---:|---:|",
+        f"| case | {names[0]} | {names[1]} | {' | '.join(WORDS[figure] for figure in compared)} | spread of calls |",
+        "|---|---:|---:|---:|---:|---:|---:|",
     ]
     for case, of_case in groupby(judged, lambda row: row.case):
         found = {row.goal.figure: row for row in of_case}
         ratios = (f"{found[figure].ratio:.2f}" if figure in found else "" for figure in compared)
-        lines.append(f"| {case.title} | {_amounts(found['throughput'])} | {' | '.join(ratios)} |")
+        calls = found["throughput"]
+        lines.append(f"| {case.title} | {_amounts(calls)} | {' | '.join(ratios)} | {calls.spread} |")
     means = " | ".join(f"**{mean(judged, figure):.2f}**" for figure in compared)
-    return "\n".join([*lines, f"| **geometric mean** | | | {means} |"])
+    return "\n".join([*lines, f"| **geometric mean** | | | {means} | |"])
 
 
 def mean(judged: Sequence[Row], figure: str) -> float:

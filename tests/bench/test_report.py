@@ -13,15 +13,15 @@ def a_case(*goals: Goal) -> Case:
     return Case("name", "title", lambda context: {}, goals)
 
 
-def test_ratio_is_the_median_of_the_rounds_ratios() -> None:
-    case = a_case(Goal("throughput", at_least=1.6))
+def test_ratio_is_that_of_the_medians_and_the_spread_that_of_the_rounds() -> None:
+    case = a_case(Goal("throughput", at_least=0.9))
     pairs: list[report.Pair] = [
         ({"throughput": 10.0}, {"throughput": 10.0}),
         ({"throughput": 10.0}, {"throughput": 20.0}),
         ({"throughput": 1.0}, {"throughput": 9.0}),
     ]
     (row,) = report.rows(case, pairs)
-    assert (row.ratio, row.ratio_min, row.ratio_max, row.passed) == (2.0, 1.0, 9.0, True)
+    assert (row.ratio, row.ratio_min, row.ratio_max, row.passed) == (1.0, 1.0, 9.0, True)
 
 
 def test_own_goal_judges_the_candidate_alone() -> None:
@@ -55,8 +55,8 @@ def test_the_comparison_shows_wins_losses_and_their_mean_without_goals() -> None
     for case, rate in zip(go_client.GO_CASES, (800.0, 50.0), strict=False):
         judged += report.rows(case, [({"throughput": 100.0, "cpu_s": 2.0}, {"throughput": rate, "cpu_s": 1.0})])
     *_, won, lost, mean = report.comparison(judged, ("etcd", "quorate")).splitlines()
-    assert won.endswith("| 100/s | 800/s | 8.00 |  | 0.50 |")
-    assert lost.endswith("| 100/s | 50/s | 0.50 |  | 0.50 |")
+    assert won.endswith("| 100/s | 800/s | 8.00 |  | 0.50 | 8.00 to 8.00 |")
+    assert lost.endswith("| 100/s | 50/s | 0.50 |  | 0.50 | 0.50 to 0.50 |")
     assert mean.startswith("| **geometric mean** | | | **2.00** |")
 
 
