@@ -6,13 +6,16 @@ authentication is on, nothing is changed.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
+from dataclasses import replace
 from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.discovery import joining
+from quorate.discovery.reasons import Reasons
+from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import logs
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
@@ -23,6 +26,35 @@ log = logs.named("auth")
 ROOT: Final = "root"  # the user and its role
 REFUSED: Final = (errors.AUTH_FAILED.text, errors.PERMISSION_DENIED.text)  # only while authentication is on
 EXISTING: Final = (errors.USER_ALREADY_EXIST.text, errors.ROLE_ALREADY_EXIST.text)
+CURE: Final = "write root's password into --root-password-file; after a restore, that of the restored time"
+
+
+class Login:
+    """Root's login of a running member.
+
+    The file and the cluster never get a new password at the same moment, and the file may get one that the cluster
+    never does. The last accepted password therefore stays in use until the cluster accepts the file's.
+    """
+
+    def __init__(self, config: Config) -> None:
+        self.config = config  # for `joining.connect`; it holds the last accepted password
+        self._given = config
+        self._faults = Reasons(log, f"after a restart, this member can neither join nor leave: {CURE}")
+
+    async def refresh(self, endpoints: Sequence[str]) -> None:
+        """Try a changed file at these client URLs, and log a bad one. Raises EtcdError if there is no verdict."""
+        if not self._given.root_password_file or self._given.discovery_user:
+            return
+        try:
+            offered = replace(self._given, discovery_user=ROOT, discovery_password=joining.root_password(self._given))
+            if offered != self.config:
+                async with joining.connect(offered, endpoints) as connection:
+                    await connection.sign_in(connection.deadline(None))
+                self.config = offered
+        except (EtcdError, DiscoveryFailed) as error:
+            if isinstance(error, EtcdError) and error.text not in REFUSED:
+                raise
+            self._faults.note(str(error))
 
 
 async def require_auth(config: Config) -> None:
@@ -34,8 +66,7 @@ async def require_auth(config: Config) -> None:
     except EtcdError as error:
         if error.text not in REFUSED:
             raise
-        cure = "write root's password into --root-password-file; after a restore, that of the restored time"
-        log.error(f"the login is refused, so this member can neither join nor leave: {cure}", error=str(error))
+        log.error(f"the login is refused, so this member can neither join nor leave: {CURE}", error=str(error))
 
 
 async def _enable(connection: Connection, password: str) -> None:

@@ -1,8 +1,8 @@
 """PROGRAM beside the services, with `--roster` or `--root-password-file`: does an operator's work on a running member.
 
-It turns authentication on, reports that the member is *settled*, and removes surplus members. Supervisor stops it
-first. It then reads the size once more, and delays the stop of a surplus member until that has left. Kubernetes stops
-such a pod at the moment at which the size is lowered.
+It turns authentication on, reports that the member is *settled*, checks a changed password file, and removes surplus
+members. Supervisor stops it first. It then reads the size once more, and delays the stop of a surplus member until that
+has left. Kubernetes stops such a pod at the moment at which the size is lowered.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from quorate.client.errors import EtcdError
 from quorate.discovery import root_user
 from quorate.discovery.reasons import Reasons
 from quorate.discovery.registry import DiscoveryFailed
+from quorate.discovery.root_user import Login
 from quorate.discovery.roster import size, volume
 from quorate.discovery.roster.leaving import Leaving
 from quorate.node import logs
@@ -30,18 +31,20 @@ log = logs.named("steward")
 
 POLL_S: Final = 3.0
 RETRY_S: Final = 0.5
+PASSWORD_S: Final = 15.0  # between two checks of the file; each refused login costs a bcrypt
 SIZE_S_MAX: Final = 10.0  # at a stop, for a size that cannot be read
 LEAVING_S_MAX: Final = 90.0  # at a stop; a staying member may be restarting. supervisord.conf allows 100
 FAILURES: Final = (EtcdError, DiscoveryFailed, size.UnknownSize, OSError)
 
 
-async def settle(config: Config, leaving: Leaving | None) -> None:
+async def settle(config: Config, login: Login, leaving: Leaving | None) -> None:
     """Create SETTLED_FILE when clients may come: authentication is on, and a founder has a second voter."""
     waits = Reasons(log, "this member is not settled yet")
     while True:
         try:
             if config.root_password_file:
                 await root_user.require_auth(config)
+                await login.refresh(config.advertise_client_urls)
             break
         except FAILURES as error:
             waits.note(str(error))
@@ -64,6 +67,14 @@ def _has_company(config: Config, leaving: Leaving) -> bool:
     with suppress(size.UnknownSize):
         return size.read(config) == 1 and bool(leaving.known.index)
     return False
+
+
+async def follow_password(config: Config, login: Login) -> None:
+    """Check each change of the password file, so that a wrong one is logged before it is needed."""
+    while config.root_password_file:
+        await asyncio.sleep(PASSWORD_S)
+        with suppress(*FAILURES):
+            await login.refresh(config.advertise_client_urls)
 
 
 async def follow_size(leaving: Leaving, stop: asyncio.Event) -> None:
@@ -98,12 +109,15 @@ async def leave_if_surplus(leaving: Leaving) -> None:
 
 async def run(config: Config) -> None:
     """Work until SIGTERM."""
-    stop, leaving = asyncio.Event(), Leaving(config) if config.roster else None
+    stop, login = asyncio.Event(), Login(config)
+    leaving = Leaving(config, login) if config.roster else None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     async with asyncio.TaskGroup() as tasks:
-        settling = tasks.create_task(settle(config, leaving))
+        settling = tasks.create_task(settle(config, login, leaving))
+        checking = tasks.create_task(follow_password(config, login))
         await (follow_size(leaving, stop) if leaving else stop.wait())
         settling.cancel()
+        checking.cancel()
     if leaving is not None:
         await leave_if_surplus(leaving)
 

@@ -13,6 +13,7 @@ from quorate.consensus.members.membership import Member
 from quorate.consensus.start.member_list import Known
 from quorate.discovery import joining
 from quorate.discovery.registry import DiscoveryFailed
+from quorate.discovery.root_user import Login
 from quorate.discovery.roster import rules, size, volume
 from quorate.discovery.roster.census import Peers
 from quorate.discovery.roster.rules import Identity
@@ -30,9 +31,10 @@ OVERDUE_S: Final = 15.0  # for surplus members to leave by themselves; far less 
 class Leaving:
     """The part of one running member in a shrinking."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, login: Login) -> None:
         self.known: Known | None = None  # this member's last list; it gives none after its removal
         self._config = config
+        self._login = login
         self._peers = Peers(config)
         self._surplus_since = inf  # when this member first saw the present surplus members
 
@@ -69,12 +71,14 @@ class Leaving:
         return position >= wanted and not volume.has_mark(self._config, volume.REMOVED)
 
     async def _shrink(self, known: Known, members: dict[int, Member], wanted: int) -> None:
-        config, position = self._config, self._peers.position
+        position = self._peers.position
         running = self._peers.census(members).running
         answering = {at for at, theirs in running.items() if theirs.cluster_id == known.cluster_id}
         staying = [one for at, one in members.items() if at < wanted and at in answering and not one.is_learner]
         endpoints = [url for member in staying for url in member.client_urls]
-        own = Identity(known.cluster_id, members[position].id)
+        if endpoints and (position >= wanted or known.index):
+            await self._login.refresh(endpoints)
+        config, own = self._login.config, Identity(known.cluster_id, members[position].id)
         if position >= wanted and await is_out(config, endpoints, own, self._peers.urls[position]):
             self._record_removal()
             return

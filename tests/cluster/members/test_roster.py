@@ -78,10 +78,12 @@ def test_the_life_of_a_cluster_with_users(tmp_path):
         healed = roster.wait_for(3)
         assert ({"q-0"}, [b"v"]) == ({name for name in members if members[name] != healed[name]}, get(roster))
 
+        (tmp_path / "password").write_text("unknown to the cluster")
         roster.scale.size = 1
         roster.stop(1, 2)
         assert {"q-0": healed["q-0"]} == roster.wait_for(1)
         put(roster, b"new")
+        (tmp_path / "password").write_text(PASSWORD)
 
         roster.scale.size = 2
         roster.start(1)

@@ -1,0 +1,84 @@
+"""The steward of a running member, with stand-ins for the cluster."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from harness.deadlines import until
+from quorate.client.connection import Connection
+from quorate.client.errors import EtcdError
+from quorate.discovery import steward
+from quorate.discovery.root_user import Login
+from quorate.node.settings.config import Config
+from quorate.wire import errors
+
+URLS = ["http://q-0:2379"]
+
+
+class Root:
+    """Root's password in the cluster and in the file. The cluster has no leader while `password` is None."""
+
+    def __init__(self, path):
+        self.password, self.file, self.logins = "one", path, 0
+        path.write_text("one")
+        self.config = Config(root_password_file=str(path), advertise_client_urls=URLS)
+        self.login = Login(self.config)
+
+    async def authenticate(self, connection):
+        self.logins += 1
+        if connection._password != self.password:
+            error = errors.AUTH_FAILED if self.password else errors.NO_LEADER
+            raise EtcdError(error.code, error.text)
+        return "token"
+
+    def used(self):
+        asyncio.run(self.login.refresh(URLS))
+        return self.login.config.discovery_password
+
+
+@pytest.fixture
+def root(tmp_path, monkeypatch):
+    made = Root(tmp_path / "password")
+    monkeypatch.setattr(Connection, "_authenticate", lambda connection, _deadline: made.authenticate(connection))
+    assert "one" == made.used()
+    return made
+
+
+@pytest.mark.parametrize("content", ["two", ""])
+def test_the_last_accepted_password_outlasts_a_bad_file(root, content, caplog):
+    root.file.write_text(content)
+    assert "one" == root.used()
+    assert "write root's password into --root-password-file" in caplog.text
+
+
+def test_a_refused_password_is_used_once_the_cluster_has_it(root):
+    root.file.write_text("two")
+    root.used()
+    root.password = "two"
+    assert "two" == root.used()
+
+
+def test_an_unchanged_file_costs_no_login(root):
+    assert ("one", 1) == (root.used(), root.logins)
+
+
+def test_a_cluster_without_a_leader_does_not_judge_the_file(root, caplog):
+    root.file.write_text("two")
+    root.password = None
+    with pytest.raises(EtcdError, match="no leader"):
+        root.used()
+    assert ("one", "") == (root.login.config.discovery_password, caplog.text)
+
+
+def test_a_wrong_file_is_logged_before_the_member_needs_it(root, caplog, monkeypatch):
+    async def watch():
+        task = asyncio.create_task(steward.follow_password(root.config, root.login))
+        await until(lambda: "can neither join nor leave" in caplog.text)
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+
+    monkeypatch.setattr(steward, "PASSWORD_S", 0)
+    root.file.write_text("two")
+    asyncio.run(watch())
