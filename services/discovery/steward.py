@@ -103,6 +103,9 @@ async def leave_if_surplus(leaving: Leaving) -> None:
                 log.warn("stopping as a member, because the size is unknown", error=str(error))
                 return
             waits.note(str(error))
+        if leaving.is_dropped():
+            log.warn("the others have removed this member")
+            return
         await asyncio.sleep(RETRY_S)
     log.error("stopping without having left; if the others lack a majority, raise the size again")
 

@@ -51,6 +51,10 @@ class Leaving:
         """Whether the size excludes this member. Raises UnknownSize."""
         return 0 < size.read(self._config) <= self._peers.position
 
+    def is_dropped(self) -> bool:
+        """Whether the others continue without this member. Asks their peer ports, which need no login."""
+        return rules.is_dropped(self._peers.urls[self._peers.position], self._peers.census())
+
     async def advance(self) -> bool:
         """Take the next step. Returns whether this member has to leave and has not left yet.
 

@@ -117,6 +117,17 @@ def next_removal(
     return members[max(members)] if is_overdue and max(members) >= size else None
 
 
+def is_dropped(peer_url: str, census: Census) -> bool:
+    """Whether no list of a member with a leader has this URL, and there are as many such lists as a majority needs.
+
+    Such lists may lag, so they justify the end of a wait, and no change of data.
+    """
+    if not census.led or any(peer_url in member.peer_urls for known in census.led for member in known.members):
+        return False
+    newest = max(census.led, key=lambda known: known.index)
+    return 2 * len(census.led) > sum(not member.is_learner for member in newest.members)
+
+
 def by_position(roster: Sequence[str], members: Iterable[Member]) -> dict[int, Member]:
     """The members that are on the roster."""
     return {roster.index(url): member for member in members for url in member.peer_urls if url in roster}

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.consensus.members.membership import Member
 from quorate.consensus.start.member_list import Known
-from quorate.discovery.roster.rules import Action, Census, Identity, next_removal, with_data, without_data
+from quorate.discovery.roster.rules import Action, Census, Identity, is_dropped, next_removal, with_data, without_data
 
 OWN = Identity(cluster_id=1, member_id=7)
 ANSWERS = {
@@ -103,3 +103,20 @@ def test_one_staying_member_removes_all_overdue_ones(size):
             while removed := next_removal(members, answering, min(answering), size, True, True):
                 del members[removed.id]
             assert staying == members
+
+
+@pytest.mark.parametrize(
+    ("lists", "expected"),
+    [
+        ([("a", 5)], True),
+        ([("abc", 5), ("abc", 5)], True),
+        ([("abc", 5)], False),
+        ([("abc", 5), ("abc", 0)], False),
+        ([("ab", 5), ("ab", 5), ("abx", 6)], False),
+        ([("a", 5), ("abx", 0)], True),
+        ([], False),
+    ],
+)
+def test_only_a_majority_with_a_leader_shows_that_a_member_was_dropped(lists, expected):
+    answers = [Known(1, [Member(ord(url), (url,)) for url in urls], index) for urls, index in lists]
+    assert expected == is_dropped("x", Census(dict(enumerate(answers))))

@@ -2,18 +2,24 @@
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
 from harness.deadlines import until
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
+from quorate.consensus.members.membership import Member
+from quorate.consensus.start.member_list import Known
 from quorate.discovery import steward
 from quorate.discovery.root_user import Login
+from quorate.discovery.roster.census import Peers
+from quorate.discovery.roster.leaving import Leaving
 from quorate.node.settings.config import Config
 from quorate.wire import errors
 
 URLS = ["http://q-0:2379"]
+MEMBERS = [Member(at + 1, (f"http://q-{at}:2380",), client_urls=(f"http://q-{at}:2379",)) for at in range(2)]
 
 
 class Root:
@@ -82,3 +88,16 @@ def test_a_wrong_file_is_logged_before_the_member_needs_it(root, caplog, monkeyp
     monkeypatch.setattr(steward, "PASSWORD_S", 0)
     root.file.write_text("two")
     asyncio.run(watch())
+
+
+@pytest.mark.parametrize("own_list", [Known(1, MEMBERS, 0), "it has none"], ids=["refused login", "no own list"])
+def test_a_member_that_the_others_have_removed_does_not_delay_its_stop(root, tmp_path, monkeypatch, caplog, own_list):
+    urls = [member.peer_urls[0] for member in MEMBERS]
+    answers = dict(zip(urls, [Known(1, MEMBERS[:1], 9), own_list], strict=True))
+    monkeypatch.setattr(Peers, "_ask", lambda _peers, url: answers[url])
+    (size := tmp_path / "size").write_text("1")
+    config = replace(root.config, roster=urls, roster_size=str(size), initial_advertise_peer_urls=urls[1:])
+    config = replace(config, data_dir=str(tmp_path))
+    root.password = "two"
+    asyncio.run(steward.leave_if_surplus(Leaving(config, Login(config))))
+    assert "the others have removed this member" in caplog.text
