@@ -35,7 +35,7 @@ auth:
 backup:
   enabled: false
   restore: true  # restore when no member has data
-  restoreAt: ""  # such as "2026-03-01T14:05:00Z"; default: the newest state
+  restoreAt: ""  # such as "2026-03-01T14:05:00Z", later with the code that confirms it; default: the newest state
   s3:
     url: ""  # s3://BUCKET/PREFIX; default: the volume below
     endpoint: ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
@@ -102,7 +103,8 @@ class Proof:
         release.run("helm", "test", "q")
 
     def delete_all_claims(self) -> None:
-        written, lost = self._lose_all()
+        self._release.kubectl("delete", "pvc,pod", "--selector", MEMBERS)
+        written, lost = self._restored()
         first_s = min((written[number] for number in lost), default=0.0)
         assert all(written[number] - first_s <= LOSS_S_MAX for number in lost), f"too much is lost: {sorted(lost)}"
 
@@ -112,7 +114,9 @@ class Proof:
         eventually(lambda: max(self._release.acknowledged().values()) > chosen + 2 * LOSS_S_MAX, "later writes")
         self._release.wait_for(self._size)
         later = {number for number, at in self._release.acknowledged().items() if at > chosen + 7}
-        written, lost = self._lose_all()
+        self._release.kubectl("delete", "pvc,pod", "--selector", MEMBERS)
+        self._confirm_time()
+        written, lost = self._restored()
         assert later <= lost, "writes after the chosen time are there"
         assert all(written[number] > chosen - 3 for number in lost), "writes before the chosen time are lost"
 
@@ -124,9 +128,20 @@ class Proof:
         now = self._release.pods()
         assert all((members[name], pods[name]) == (self._members[name], now[name]) for name in staying)
 
-    def _lose_all(self) -> tuple[dict[int, float], set[int]]:
-        """Delete all claims and pods of members. Returns the acknowledged writes, and those that this has lost."""
-        self._release.kubectl("delete", "pvc,pod", "--selector", MEMBERS)
+    def _confirm_time(self) -> None:
+        """Follow the advice of position 0."""
+        release, advised = self._release, list[str]()
+
+        def is_advised() -> bool:
+            advised.extend(re.findall(r"or write (\S+@\w+)", release.kubectl("logs", f"{NAME}-0")))
+            return bool(advised)
+
+        eventually(is_advised, "position 0 asks for a confirmation")
+        release.apply({"backup.restoreAt": advised[-1]})
+        release.kubectl("delete", "pod", "--selector", MEMBERS)
+
+    def _restored(self) -> tuple[dict[int, float], set[int]]:
+        """Wait for the restore. Returns the acknowledged writes, and those that it has lost."""
         before, self._members = self._members, self._release.wait_for(self._size)
         assert set(before.values()).isdisjoint(self._members.values()), "a member has kept its data"
         written = self._fresh_writes()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import secrets
 import sqlite3
 from dataclasses import replace
@@ -29,6 +30,7 @@ from quorate.wire import system
 
 log = logs.named("roster")
 
+CODE_DIGITS: Final = 8  # of the code that confirms --restore-at
 FAULTS: Final = (OperatorError, DamagedDatabase, Mismatch, sqlite3.DatabaseError, ValueError)
 
 
@@ -118,22 +120,23 @@ def _related(archive: Archive, config: Config) -> list[Relative]:
 def choose(archive: Archive, config: Config, piece: str) -> Restoration:
     """The restore of the newest state, which ends in `piece`, or of `--restore-at`. OperatorError.
 
-    The value must not undo the writes after its restore if it stays in the flags. So a time of an earlier history
-    counts only together with the id of the newest one, which each restore replaces.
+    A value may stay in the flags, used or not, and must not undo the writes after that at the next loss. So a time
+    counts only together with the code of `piece`, which each further piece of the backup changes.
     """
     if not config.restore_at:
         return Restoration(archive, Point(), piece=piece)
-    time, abandoned = roster.restore_point(config.restore_at)
-    point, newest = Point(time_ms=times.last_ms(time, datetime.now(UTC))), piece.partition("/")[0]
+    time, given = roster.restore_point(config.restore_at)
+    point = Point(time_ms=times.last_ms(time, datetime.now(UTC)))
     having = [each.name for each in _related(archive, config) if History(archive, each.name, {}).segment_for(point)]
-    if newest in having or not having:  # the restoration explains a time that is missing
-        return Restoration(archive, point, newest)
-    assert point.time_ms is not None
-    if len(having) > 1:
+    newest = piece.partition("/")[0]
+    if newest not in having and len(having) > 1:
+        assert point.time_ms is not None
         raise OperatorError(f"{' and '.join(having)} both have {time_text(point.time_ms)}: {restoring.BY_HAND}")
-    if not abandoned or not newest.endswith(abandoned):
+    restoration = Restoration(archive, point, having[0] if len(having) == 1 else newest)
+    restoration.choose()  # explains a time that is missing
+    if given != (code := hashlib.sha256(piece.encode()).hexdigest()[:CODE_DIGITS]):
         raise OperatorError(
-            f"--restore-at {config.restore_at} lies before the last restore: drop it to get the newest state, or write "
-            f"{time}@{newest[-8:]} to give up all writes since then"
+            f"--restore-at {config.restore_at} is not confirmed for the present backup: drop it to get the newest "
+            f"state, or write {time}@{code} to give up all writes since then"
         )
-    return Restoration(archive, point, having[0])
+    return restoration

@@ -58,7 +58,7 @@ def _with_data(config: Config, peers: Peers, waits: Reasons) -> dict[str, Any] |
     """The settings for a start from the data; None if the member was removed."""
     own, patient_until = volume.identity(config), system.clock.monotonic() + PATIENCE_S
     if config.restore_at:
-        log.warn("this member has data, so --restore-at has no effect; drop it after the restore")
+        log.warn("this member has data, so --restore-at has no effect; drop it, or it stops the next restore")
     while True:
         census = peers.census()
         if own is None:

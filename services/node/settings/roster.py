@@ -32,9 +32,9 @@ def is_url(source: str) -> bool:
 
 
 def restore_point(text: str) -> tuple[str, str]:
-    """The time of `--restore-at`, and the history that it gives up, or ""."""
-    time, _, abandoned = text.partition("@")
-    return time, abandoned
+    """The time of `--restore-at`, and the code that confirms it, or ""."""
+    time, _, code = text.partition("@")
+    return time, code
 
 
 def mistake(config: Config) -> str:
@@ -79,11 +79,11 @@ def _restore_mistake(config: Config) -> str:
         return ""
     if not config.restore_from_backup:
         return "--restore-at needs --restore-from-backup"
-    time, abandoned = restore_point(config.restore_at)
+    time, code = restore_point(config.restore_at)
     try:
         has_zone = datetime.fromisoformat(time).tzinfo is not None
     except ValueError:
         has_zone = False
-    if not has_zone or not re.fullmatch(r"([0-9a-f-]{8,})?", abandoned):
+    if not has_zone or not re.fullmatch(r"([0-9a-f-]{8,})?", code):
         return f'--restore-at "{config.restore_at}" needs a date, a time and a zone: write it like 2026-03-01T14:05:00Z'
     return ""

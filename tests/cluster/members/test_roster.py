@@ -56,6 +56,17 @@ def shipped(roster, value):
     return revision
 
 
+def confirm(roster, place, chosen):
+    """Start position 0 with this time, and again with the value that it advises."""
+    first = roster.pods[0]
+    roster.set_flags(*backup_flags(place), f"--restore-at={chosen}")
+    roster.start(0)
+    assert 1 == first.process.wait(90)
+    first.kill()
+    roster.set_flags(*backup_flags(place), f"--restore-at={first.log.rpartition('or write ')[2].split()[0]}")
+    roster.start(0)
+
+
 def test_the_life_of_a_cluster_with_users(tmp_path):
     (tmp_path / "password").write_text(f"{PASSWORD}\n")
     flags = f"--root-password-file={tmp_path}/password", "--bcrypt-cost=4"
@@ -101,8 +112,7 @@ def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path, monk
         chosen = datetime.now(UTC).isoformat()
         shipped(roster, b"bad")
         first.lose_disk()
-        roster.set_flags(*backup_flags(tmp_path), f"--restore-at={chosen}")
-        roster.start(0)
+        confirm(roster, tmp_path, chosen)
         roster.wait_for(1)
         assert [b"good"] == get(roster)
         assert revision + BUMP + 1 == shipped(roster, b"later")
@@ -110,15 +120,13 @@ def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path, monk
         first.lose_disk()
         roster.start(0)
         assert 1 == first.process.wait(90)
-        assert "lies before the last restore" in first.log
-        advised = first.log.rpartition("or write ")[2].split()[0]
+        assert "is not confirmed" in first.log_path.read_text().rpartition('"starting"')[2]
 
         first.kill()
         roster.set_flags(*backup_flags(tmp_path))
         roster.start(0)
         roster.wait_for(1)
         assert [b"later"] == get(roster)
-        assert advised.startswith(f"{chosen}@")
 
 
 def test_the_volume_of_an_earlier_cluster_stays_out():
@@ -155,8 +163,7 @@ def test_only_a_chosen_time_is_restored_if_the_newest_state_is_damaged(tmp_path)
         roster.start(0)
         assert 1 == first.process.wait(90)
         first.kill()
-        roster.set_flags(*backup_flags(tmp_path), f"--restore-at={chosen}")
-        roster.start(0)
+        confirm(roster, tmp_path, chosen)
         roster.wait_for(1)
         assert [b"good"] == get(roster)
 
