@@ -95,6 +95,13 @@ def test_a_new_size_restarts_no_member():
     assert pod_of(variant("default")) == pod_of(rendered("--set=replicaCount=5"))
 
 
+def test_a_digest_replaces_the_tag():
+    digest = "sha256:" + "0a" * 32
+    objects = rendered(f"--set=image.tag=one,image.digest={digest}")
+    pods = pod_of(objects), *of_kind(objects, "Pod")
+    assert [f"quorate@{digest}"] * 2 == [pod["spec"]["containers"][0]["image"] for pod in pods]
+
+
 def test_the_test_pod_is_no_member():
     selector = of_kind(variant("default"), "Service")[0]["spec"]["selector"].items()
     assert selector <= pod_of(variant("default"))["metadata"]["labels"].items()
@@ -136,6 +143,7 @@ def test_texts_of_the_user_stay_texts():
     [
         ("replicas=5", "replicas"),
         ("replicaCount=10", "replicaCount"),
+        ("image.digest=0a0a", "digest"),
         ("backup.restoreAt=10m", "restoreAt"),
         ("auth.rbac.rootPassword=x", "set auth.rbac.create=true"),
         ("auth.client.enableAuthentication=true", "set auth.client.secureTransport=true"),

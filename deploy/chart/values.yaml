@@ -9,6 +9,7 @@ image:
   registry: ""
   repository: quorate  # the name in your registry
   tag: ""  # default: the chart's appVersion
+  digest: ""  # sha256:...; replaces the tag
   pullPolicy: IfNotPresent
   pullSecrets: []  # names
 

@@ -38,7 +38,8 @@ labels: {{- include "quorate.labels" (list $ (last .)) | nindent 2 }}
 
 {{- define "quorate.image" -}}
 {{- $registry := (.Values.global | default dict).imageRegistry | default .Values.image.registry -}}
-{{- printf "%s:%s" (list $registry .Values.image.repository | compact | join "/") (.Values.image.tag | default .Chart.AppVersion) -}}
+{{- list $registry .Values.image.repository | compact | join "/" -}}
+{{- with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end -}}
 {{- end -}}
 
 {{- define "quorate.pullSecrets" -}}
