@@ -158,12 +158,27 @@ def test_a_value_without_effect_is_rejected(setting, expected):
     assert (1, True) == (ran.returncode, expected in ran.stderr)
 
 
+def parent_of(directory, *aliases):
+    shutil.copytree(CHART, directory / "charts" / "quorate")
+    needed = [{"name": "quorate", "version": "*", "alias": each, "condition": f"{each}.enabled"} for each in aliases]
+    parent = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": needed}
+    (directory / "Chart.yaml").write_text(json.dumps(parent))
+    return directory
+
+
+@pytest.mark.parametrize("name", ["q", "etcd-events", "etcd-events" + "x" * 42])
+def test_two_aliases_share_no_object_and_no_member(tmp_path, name):
+    aliases = "etcd", "events"
+    values = ",".join(f"{alias}.{each}" for alias in aliases for each in VARIANTS["generated"].split(","))
+    objects = rendered(f"--set={values}", name=name, chart=parent_of(tmp_path, *aliases))
+    assert 2 * len(variant("generated")) == len({(each["kind"], each["metadata"]["name"]) for each in objects})
+    first, second = of_kind(objects, "StatefulSet")
+    assert first["spec"]["selector"] != second["spec"]["selector"]
+    assert 2 == len({file for each in of_kind(objects, "ConfigMap") for file in each["data"]})
+
+
 def test_the_chart_is_a_subchart_under_an_alias(tmp_path):
-    shutil.copytree(CHART, tmp_path / "charts" / "quorate")
-    dependency = {"name": "quorate", "version": "*", "alias": "etcd", "condition": "etcd.enabled"}
-    parent = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": [dependency]}
-    (tmp_path / "Chart.yaml").write_text(json.dumps(parent))
-    objects = rendered("--set=etcd.enabled=true,global.imageRegistry=example.org", chart=tmp_path)
+    objects = rendered("--set=etcd.enabled=true,global.imageRegistry=example.org", chart=parent_of(tmp_path, "etcd"))
     assert "q-etcd-1" == config_of(objects).name
     assert f"example.org/quorate:{release()}" == pod_of(objects)["spec"]["containers"][0]["image"]
 

@@ -2,10 +2,12 @@
 {{- default .Chart.Name .Values.nameOverride | lower | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* The name of the StatefulSet and of the clients' service: a DNS label, with room for Kubernetes' suffixes. */}}
+{{/* The name of the StatefulSet and of the clients' service: a DNS label, with room for Kubernetes' suffixes.
+A subchart always adds its own name, because the name of the release may contain several aliases. */}}
 {{- define "quorate.fullname" -}}
 {{- $name := include "quorate.name" . -}}
-{{- $full := .Values.fullnameOverride | default (contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name)) -}}
+{{- $isNamed := and (contains $name .Release.Name) (not (contains "/charts/" .Template.BasePath)) -}}
+{{- $full := .Values.fullnameOverride | default ($isNamed | ternary .Release.Name (printf "%s-%s" .Release.Name $name)) -}}
 {{- $label := regexReplaceAll "^([0-9])" (regexReplaceAll "[._]" $full "-") "q${1}" -}}
 {{- if gt (len $label) 52 -}}
 {{- printf "%s-%s" (trunc 43 $label | trimSuffix "-") (sha256sum $full | trunc 8) -}}

@@ -28,5 +28,5 @@ kind: ConfigMap
 metadata:
   {{- include "quorate.metadata" (list . "-dashboard" $metrics.dashboard.labels) | nindent 2 }}
 data:
-  quorate.json: {{ .Files.Get "files/dashboard.json" | quote }}
+  {{ include "quorate.fullname" . }}.json: {{ .Files.Get "files/dashboard.json" | quote }}
 {{- end }}
