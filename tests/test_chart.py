@@ -59,6 +59,30 @@ def pod_of(objects):
     return of_kind(objects, "StatefulSet")[0]["spec"]["template"]
 
 
+def secrets_of(objects):
+    return {each["metadata"]["name"]: each for each in of_kind(objects, "Secret")}
+
+
+def upgraded(directory, secrets, *words):
+    """The secrets of the variant `generated` in a cluster that has these. `helm template` cannot look them up."""
+    shutil.copytree(CHART, directory / "chart")
+    (directory / "chart" / "kept.json").write_text(json.dumps(secrets))
+    helpers = directory / "chart" / "templates" / "_helpers.tpl"
+    lookup = 'lookup "v1" "Secret" (first .).Release.Namespace (last .)'
+    stand_in = 'get ((first .).Files.Get "kept.json" | fromJson) (last .) | default dict'
+    helpers.write_text(helpers.read_text().replace(lookup, stand_in))
+    return secrets_of(rendered(f"--set={VARIANTS['generated']}", *words, chart=directory / "chart"))
+
+
+def certificate(data, key):
+    return x509.load_pem_x509_certificate(b64decode(data[key]))
+
+
+def dns_names(data):
+    names = certificate(data, "tls.crt").extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    return names.get_values_for_type(x509.DNSName)
+
+
 def config_of(objects):
     pod = of_kind(objects, "StatefulSet")[0]["metadata"]["name"] + "-1"
     arguments = pod_of(objects)["spec"]["containers"][0]["args"]
@@ -112,9 +136,25 @@ def test_a_client_cannot_use_its_certificate_as_a_peer():
     data = [each["data"] for each in of_kind(variant("generated"), "Secret") if "tls.crt" in each["data"]]
     assert 2 == len({each["ca.crt"] for each in data})
     for each in data:
-        certificate = x509.load_pem_x509_certificate(b64decode(each["tls.crt"]))
-        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        assert "*.q-quorate-headless.123.svc.cluster.local" in names.get_values_for_type(x509.DNSName)
+        assert "*.q-quorate-headless.123.svc.cluster.local" in dns_names(each)
+
+
+def test_only_a_change_of_names_renews_a_certificate_and_its_ca_stays(tmp_path):
+    before, named = secrets_of(variant("generated")), "--set=auth.client.extraDnsNames={b.example,a.example}"
+    assert before == upgraded(tmp_path / "same", before)
+    after = upgraded(tmp_path / "named", before, named)
+    assert {"q-quorate-client-tls"} == {name for name in before if before[name] != after[name]}
+    old, new = (each["q-quorate-client-tls"]["data"] for each in (before, after))
+    assert {"tls.crt", "tls.key"} == {key for key in old if old[key] != new[key]}
+    assert {*dns_names(old), "a.example", "b.example"} == set(dns_names(new))
+    certificate(new, "tls.crt").verify_directly_issued_by(certificate(old, "ca.crt"))
+    assert after == upgraded(tmp_path / "again", after, "--set=auth.client.extraDnsNames={a.example,b.example}")
+
+
+def test_new_names_are_rejected_without_the_key_of_the_ca(tmp_path):
+    kept = {"q-quorate-client-tls": {"data": {"tls.crt": "eA=="}}}
+    with pytest.raises(AssertionError, match=r"has no ca\.key"):
+        upgraded(tmp_path, kept, "--set=auth.client.extraDnsNames={a.example}")
 
 
 @pytest.mark.parametrize("name", ["1.5", "true", "quorate", "x" * 53])
@@ -147,6 +187,8 @@ def test_texts_of_the_user_stay_texts():
         ("backup.restoreAt=10m", "restoreAt"),
         ("auth.rbac.rootPassword=x", "set auth.rbac.create=true"),
         ("auth.client.enableAuthentication=true", "set auth.client.secureTransport=true"),
+        ("auth.client.extraDnsNames={a}", "extraDnsNames has no effect"),
+        (f"{TLS},auth.client.existingSecret=c,auth.client.extraDnsNames={{a}}", "extraDnsNames has no effect"),
         ("auth.peer.existingSecret=p", "set auth.peer.secureTransport=true"),
         ("backup.s3.url=s3://backups", "set backup.enabled=true"),
         ("backup.enabled=true,backup.s3.region=auto", "set backup.s3.url="),

@@ -38,6 +38,7 @@ class Proof:
         yield "upgrade", self.upgrade
         yield "kubectl scale to 1 and back", self.scale_by_hand
         yield "a deleted claim", self.delete_first_claim
+        yield "a further DNS name", self.add_name
         yield "renewed certificates", self.renew
         yield "uninstall, and install on the old claims", self.reinstall
         yield "all claims deleted", self.delete_all_claims
@@ -91,6 +92,16 @@ class Proof:
         for pod in pods:
             url = f"https://{pod}.{NAME}-headless.{release.namespace}.svc.cluster.local:2379"
             eventually(partial(self._shows, url, expected["client"]), f"{pod} shows the new certificate")
+        assert pods == release.pods(), "a pod was restarted"
+
+    def add_name(self) -> None:
+        release, name = self._release, f"{NAME}-client-tls"
+        before, pods = release.secrets(), release.pods()
+        release.apply({"auth.client.extraDnsNames": ["store.example"]})
+        after = release.secrets()
+        changed = {(one, key) for one, data in before.items() for key in data if data[key] != after[one][key]}
+        assert {(name, "tls.crt"), (name, "tls.key")} == changed
+        eventually(partial(self._shows, release.url, b64decode(after[name]["tls.crt"])), "the new name is shown")
         assert pods == release.pods(), "a pod was restarted"
 
     def reinstall(self) -> None:

@@ -67,7 +67,12 @@ labels: {{- include "quorate.labels" (list $ (last .)) | nindent 2 }}
 {{- (get $.Values.auth (last .)).existingSecret | default (printf "%s-%s-tls" (include "quorate.fullname" $) (last .)) -}}
 {{- end -}}
 
-{{/* The names in that certificate, as JSON. */}}
+{{/* The secret that an earlier installation or upgrade has left, as JSON. Argument: (list $ NAME). */}}
+{{- define "quorate.keptSecret" -}}
+{{- lookup "v1" "Secret" (first .).Release.Namespace (last .) | toJson -}}
+{{- end -}}
+
+{{/* The names in a port's certificate, as JSON. */}}
 {{- define "quorate.dnsNames" -}}
 {{- $ := first . -}}
 {{- $names := list (printf "*.%s" (include "quorate.domain" $)) -}}

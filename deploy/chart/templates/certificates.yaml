@@ -16,6 +16,22 @@ spec:
   usages: [digital signature, key encipherment, server auth, client auth]
   issuerRef: {{ toJson $.Values.auth.certManager.issuerRef }}
 {{- else }}
+{{- $kept := include "quorate.keptSecret" (list $ $secret) | fromJson }}
+{{- $data := $kept.data | default dict }}
+{{- $extra := $settings.extraDnsNames | default list | uniq | sortAlpha | join "," }}
+{{- if or (not $data) (ne $extra (dig "metadata" "annotations" "quorate/extra-dns-names" "" $kept)) }}
+{{- $authority := dict }}
+{{- if not $data }}
+{{- $authority = genCA (printf "quorate-%s-ca" $port) 3650 }}
+{{- $data = dict "ca.crt" (b64enc $authority.Cert) "ca.key" (b64enc $authority.Key) }}
+{{- else if hasKey $data "ca.key" }}
+{{- $authority = buildCustomCert (get $data "ca.crt") (get $data "ca.key") }}
+{{- else }}
+{{- fail (printf "auth.client.extraDnsNames needs a new certificate, but the secret %s has no ca.key: use auth.client.existingSecret" $secret) }}
+{{- end }}
+{{- $issued := genSignedCert (printf "quorate-%s" $port) nil $names 3650 $authority }}
+{{- $data = merge (dict "tls.crt" (b64enc $issued.Cert) "tls.key" (b64enc $issued.Key)) $data }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 type: kubernetes.io/tls
@@ -23,17 +39,8 @@ metadata:
   {{- include "quorate.metadata" (list $ (printf "-%s-tls" $port) dict) | nindent 2 }}
   annotations:
     helm.sh/resource-policy: keep  # clients trust its CA
-{{- with lookup "v1" "Secret" $.Release.Namespace $secret }}
-data: {{ toJson .data }}
-{{- else }}
-{{- $authority := genCA (printf "quorate-%s-ca" $port) 3650 }}
-{{- $issued := genSignedCert (printf "quorate-%s" $port) nil $names 3650 $authority }}
-data:
-  ca.crt: {{ b64enc $authority.Cert }}
-  ca.key: {{ b64enc $authority.Key }}  # for further certificates; no pod mounts it
-  tls.crt: {{ b64enc $issued.Cert }}
-  tls.key: {{ b64enc $issued.Key }}
-{{- end }}
+    quorate/extra-dns-names: {{ quote $extra }}  # other names get a new certificate of the same CA
+data: {{ toJson $data }}  # no pod mounts ca.key
 {{- end }}
 {{- end }}
 {{- end }}

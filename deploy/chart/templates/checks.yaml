@@ -10,6 +10,9 @@
 {{- if and (or $auth.client.enableAuthentication $auth.client.existingSecret) (not $auth.client.secureTransport) }}
 {{- fail "the certificates of auth.client have no effect without TLS: set auth.client.secureTransport=true" }}
 {{- end }}
+{{- if and $auth.client.extraDnsNames (or $auth.client.existingSecret (not $auth.client.secureTransport)) }}
+{{- fail "auth.client.extraDnsNames has no effect unless the chart or cert-manager issues the clients' certificate: drop it" }}
+{{- end }}
 {{- if and $auth.peer.existingSecret (not $auth.peer.secureTransport) }}
 {{- fail "auth.peer.existingSecret has no effect without TLS: set auth.peer.secureTransport=true" }}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- $rbac := .Values.auth.rbac }}
 {{- if and $rbac.create (not $rbac.existingSecret) }}
 {{- $key := $rbac.existingSecretPasswordKey }}
-{{- $kept := lookup "v1" "Secret" .Release.Namespace (include "quorate.authSecret" .) | dig "data" $key "" }}
+{{- $kept := include "quorate.keptSecret" (list . (include "quorate.authSecret" .)) | fromJson | dig "data" $key "" }}
 apiVersion: v1
 kind: Secret
 metadata:
