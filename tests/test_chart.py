@@ -151,6 +151,13 @@ def test_only_a_change_of_names_renews_a_certificate_and_its_ca_stays(tmp_path):
     assert after == upgraded(tmp_path / "again", after, "--set=auth.client.extraDnsNames={a.example,b.example}")
 
 
+def test_a_new_value_does_not_replace_the_password_of_a_cluster(tmp_path):
+    kept = {"q-quorate-auth": {"data": {"root-password": "b25l"}}}
+    assert "q-quorate-auth" in upgraded(tmp_path / "same", kept, "--set=auth.rbac.rootPassword=one")
+    with pytest.raises(AssertionError, match="changes no password"):
+        upgraded(tmp_path / "new", kept, "--set=auth.rbac.rootPassword=two")
+
+
 def test_new_names_are_rejected_without_the_key_of_the_ca(tmp_path):
     kept = {"q-quorate-client-tls": {"data": {"tls.crt": "eA=="}}}
     with pytest.raises(AssertionError, match=r"has no ca\.key"):

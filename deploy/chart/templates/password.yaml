@@ -2,6 +2,9 @@
 {{- if and $rbac.create (not $rbac.existingSecret) }}
 {{- $key := $rbac.existingSecretPasswordKey }}
 {{- $kept := include "quorate.keptSecret" (list . (include "quorate.authSecret" .)) | fromJson | dig "data" $key "" }}
+{{- if and $kept $rbac.rootPassword (ne $kept (b64enc $rbac.rootPassword)) }}
+{{- fail (printf "a new auth.rbac.rootPassword changes no password: run `quoratectl user passwd root`, and put the password into the secret %s first; for a new cluster, delete that secret" (include "quorate.authSecret" .)) }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata:
