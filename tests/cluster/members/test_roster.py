@@ -129,24 +129,29 @@ def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path, monk
         assert [b"later"] == get(roster)
 
 
-def test_the_volume_of_an_earlier_cluster_stays_out():
-    with Roster(2) as roster:
-        first, second = roster.pods[:2]
-        founded(roster, 2, b"old")
-        roster.scale.size = 0
-        roster.stop(0, 1)
+def test_the_volumes_of_an_earlier_cluster_stay_out_though_they_are_its_majority():
+    with Roster(3) as roster:
+        first, *old = roster.pods[:3]
+        founded(roster, 3, b"old")
+        for pod in old:
+            pod.kill()
         first.lose_disk()
         roster.scale.size = 1
         founded(roster, 1, b"new")
-        roster.scale.size = 2
-        roster.start(1)
-        second.wait_for_log("empty this data directory to join")
+        roster.scale.size = 3
+        roster.start(1, 2)
+        for pod in old:
+            pod.wait_for_log("empty this data directory to join")
+        assert [b"new"] == get(roster)
+
         first.kill()
-        second.kill()
-        second.log_path.unlink()
-        roster.start(1)
-        second.wait_for_log("empty this data directory to join")
-        assert not second.is_settled
+        for pod in old:
+            pod.kill()
+            pod.log_path.unlink()
+        roster.start(1, 2)
+        for pod in old:
+            pod.wait_for_log("empty this data directory to join")
+            assert not pod.is_settled
 
 
 @pytest.mark.thorough

@@ -3,19 +3,23 @@
 import asyncio
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from harness.deadlines import until
+from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.consensus.members.membership import Member
 from quorate.consensus.start.member_list import Known
 from quorate.discovery import steward
 from quorate.discovery.root_user import Login
+from quorate.discovery.roster import volume
 from quorate.discovery.roster.census import Peers
 from quorate.discovery.roster.leaving import Leaving
 from quorate.node.settings.config import Config
+from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 
 URLS = ["http://q-0:2379"]
@@ -90,14 +94,44 @@ def test_a_wrong_file_is_logged_before_the_member_needs_it(root, caplog, monkeyp
     asyncio.run(watch())
 
 
-@pytest.mark.parametrize("own_list", [Known(1, MEMBERS, 0), "it has none"], ids=["refused login", "no own list"])
-def test_a_member_that_the_others_have_removed_does_not_delay_its_stop(root, tmp_path, monkeypatch, caplog, own_list):
+@pytest.fixture
+def second(root, tmp_path):
+    """The settings of position 1. Its size is in the file `size`."""
     urls = [member.peer_urls[0] for member in MEMBERS]
-    answers = dict(zip(urls, [Known(1, MEMBERS[:1], 9), own_list], strict=True))
-    monkeypatch.setattr(Peers, "_ask", lambda _peers, url: answers[url])
-    (size := tmp_path / "size").write_text("1")
-    config = replace(root.config, roster=urls, roster_size=str(size), initial_advertise_peer_urls=urls[1:])
-    config = replace(config, data_dir=str(tmp_path))
-    root.password = "two"
+    places = {"data_dir": str(tmp_path), "roster_size": str(tmp_path / "size")}
+    config = replace(root.config, roster=urls, initial_advertise_peer_urls=urls[1:], **places)
+    config.member_path.mkdir()
+    return config
+
+
+def stop(config, monkeypatch, *answers):
+    """Stop a member while the peer ports give these answers."""
+    monkeypatch.setattr(Peers, "_ask", lambda peers, url: answers[peers.urls.index(url)])
     asyncio.run(steward.leave_if_surplus(Leaving(config, Login(config))))
+
+
+@pytest.mark.parametrize("own_list", [Known(1, MEMBERS, 0), "it has none"], ids=["refused login", "no own list"])
+def test_a_member_that_the_others_have_removed_does_not_delay_its_stop(root, second, monkeypatch, caplog, own_list):
+    Path(second.roster_size).write_text("1")
+    root.password = "two"
+    stop(second, monkeypatch, Known(1, MEMBERS[:1], 9), own_list)
     assert "the others have removed this member" in caplog.text
+    assert not volume.has_mark(second, volume.REMOVED)
+
+
+@pytest.mark.parametrize(("size", "expected"), [("1", [2]), ("2", []), ("0", []), ("unreadable", [])])
+def test_a_stopping_member_leaves_only_if_the_size_was_lowered(second, monkeypatch, size, expected):
+    removed = []
+
+    async def call(_connection, method, request):
+        if method is methods.MEMBER_REMOVE:
+            removed.append(request.ID)
+        if method is methods.STATUS:
+            return rpc.StatusResponse(leader=1)
+        return rpc.MemberListResponse(members=[rpc.Member(ID=member.id) for member in MEMBERS])
+
+    monkeypatch.setattr(Connection, "call", call)
+    monkeypatch.setattr(steward, "SIZE_S_MAX", 0)
+    Path(second.roster_size).write_text(size)
+    stop(second, monkeypatch, Known(1, MEMBERS, 9), Known(1, MEMBERS, 9))
+    assert (expected, bool(expected)) == (removed, volume.has_mark(second, volume.REMOVED))
