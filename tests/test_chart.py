@@ -59,6 +59,30 @@ def pod_of(objects):
     return of_kind(objects, "StatefulSet")[0]["spec"]["template"]
 
 
+def secrets_of(objects):
+    return {each["metadata"]["name"]: each for each in of_kind(objects, "Secret")}
+
+
+def upgraded(directory, secrets, *words):
+    """The secrets of the variant `generated` in a cluster that has these. `helm template` cannot look them up."""
+    shutil.copytree(CHART, directory / "chart")
+    (directory / "chart" / "kept.json").write_text(json.dumps(secrets))
+    helpers = directory / "chart" / "templates" / "_helpers.tpl"
+    lookup = 'lookup "v1" "Secret" (first .).Release.Namespace (last .)'
+    stand_in = 'get ((first .).Files.Get "kept.json" | fromJson) (last .) | default dict'
+    helpers.write_text(helpers.read_text().replace(lookup, stand_in))
+    return secrets_of(rendered(f"--set={VARIANTS['generated']}", *words, chart=directory / "chart"))
+
+
+def certificate(data, key):
+    return x509.load_pem_x509_certificate(b64decode(data[key]))
+
+
+def dns_names(data):
+    names = certificate(data, "tls.crt").extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    return names.get_values_for_type(x509.DNSName)
+
+
 def config_of(objects):
     pod = of_kind(objects, "StatefulSet")[0]["metadata"]["name"] + "-1"
     arguments = pod_of(objects)["spec"]["containers"][0]["args"]
@@ -95,6 +119,13 @@ def test_a_new_size_restarts_no_member():
     assert pod_of(variant("default")) == pod_of(rendered("--set=replicaCount=5"))
 
 
+def test_a_digest_replaces_the_tag():
+    digest = "sha256:" + "0a" * 32
+    objects = rendered(f"--set=image.tag=one,image.digest={digest}")
+    pods = pod_of(objects), *of_kind(objects, "Pod")
+    assert [f"quorate@{digest}"] * 2 == [pod["spec"]["containers"][0]["image"] for pod in pods]
+
+
 def test_the_test_pod_is_no_member():
     selector = of_kind(variant("default"), "Service")[0]["spec"]["selector"].items()
     assert selector <= pod_of(variant("default"))["metadata"]["labels"].items()
@@ -105,9 +136,32 @@ def test_a_client_cannot_use_its_certificate_as_a_peer():
     data = [each["data"] for each in of_kind(variant("generated"), "Secret") if "tls.crt" in each["data"]]
     assert 2 == len({each["ca.crt"] for each in data})
     for each in data:
-        certificate = x509.load_pem_x509_certificate(b64decode(each["tls.crt"]))
-        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        assert "*.q-quorate-headless.123.svc.cluster.local" in names.get_values_for_type(x509.DNSName)
+        assert "*.q-quorate-headless.123.svc.cluster.local" in dns_names(each)
+
+
+def test_only_a_change_of_names_renews_a_certificate_and_its_ca_stays(tmp_path):
+    before, named = secrets_of(variant("generated")), "--set=auth.client.extraDnsNames={b.example,a.example}"
+    assert before == upgraded(tmp_path / "same", before)
+    after = upgraded(tmp_path / "named", before, named)
+    assert {"q-quorate-client-tls"} == {name for name in before if before[name] != after[name]}
+    old, new = (each["q-quorate-client-tls"]["data"] for each in (before, after))
+    assert {"tls.crt", "tls.key"} == {key for key in old if old[key] != new[key]}
+    assert {*dns_names(old), "a.example", "b.example"} == set(dns_names(new))
+    certificate(new, "tls.crt").verify_directly_issued_by(certificate(old, "ca.crt"))
+    assert after == upgraded(tmp_path / "again", after, "--set=auth.client.extraDnsNames={a.example,b.example}")
+
+
+def test_a_new_value_does_not_replace_the_password_of_a_cluster(tmp_path):
+    kept = {"q-quorate-auth": {"data": {"root-password": "b25l"}}}
+    assert "q-quorate-auth" in upgraded(tmp_path / "same", kept, "--set=auth.rbac.rootPassword=one")
+    with pytest.raises(AssertionError, match="changes no password"):
+        upgraded(tmp_path / "new", kept, "--set=auth.rbac.rootPassword=two")
+
+
+def test_new_names_are_rejected_without_the_key_of_the_ca(tmp_path):
+    kept = {"q-quorate-client-tls": {"data": {"tls.crt": "eA=="}}}
+    with pytest.raises(AssertionError, match=r"has no ca\.key"):
+        upgraded(tmp_path, kept, "--set=auth.client.extraDnsNames={a.example}")
 
 
 @pytest.mark.parametrize("name", ["1.5", "true", "quorate", "x" * 53])
@@ -136,9 +190,12 @@ def test_texts_of_the_user_stay_texts():
     [
         ("replicas=5", "replicas"),
         ("replicaCount=10", "replicaCount"),
+        ("image.digest=0a0a", "digest"),
         ("backup.restoreAt=10m", "restoreAt"),
         ("auth.rbac.rootPassword=x", "set auth.rbac.create=true"),
         ("auth.client.enableAuthentication=true", "set auth.client.secureTransport=true"),
+        ("auth.client.extraDnsNames={a}", "extraDnsNames has no effect"),
+        (f"{TLS},auth.client.existingSecret=c,auth.client.extraDnsNames={{a}}", "extraDnsNames has no effect"),
         ("auth.peer.existingSecret=p", "set auth.peer.secureTransport=true"),
         ("backup.s3.url=s3://backups", "set backup.enabled=true"),
         ("backup.enabled=true,backup.s3.region=auto", "set backup.s3.url="),
@@ -150,12 +207,27 @@ def test_a_value_without_effect_is_rejected(setting, expected):
     assert (1, True) == (ran.returncode, expected in ran.stderr)
 
 
+def parent_of(directory, *aliases):
+    shutil.copytree(CHART, directory / "charts" / "quorate")
+    needed = [{"name": "quorate", "version": "*", "alias": each, "condition": f"{each}.enabled"} for each in aliases]
+    parent = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": needed}
+    (directory / "Chart.yaml").write_text(json.dumps(parent))
+    return directory
+
+
+@pytest.mark.parametrize("name", ["q", "etcd-events", "etcd-events" + "x" * 42])
+def test_two_aliases_share_no_object_and_no_member(tmp_path, name):
+    aliases = "etcd", "events"
+    values = ",".join(f"{alias}.{each}" for alias in aliases for each in VARIANTS["generated"].split(","))
+    objects = rendered(f"--set={values}", name=name, chart=parent_of(tmp_path, *aliases))
+    assert 2 * len(variant("generated")) == len({(each["kind"], each["metadata"]["name"]) for each in objects})
+    first, second = of_kind(objects, "StatefulSet")
+    assert first["spec"]["selector"] != second["spec"]["selector"]
+    assert 2 == len({file for each in of_kind(objects, "ConfigMap") for file in each["data"]})
+
+
 def test_the_chart_is_a_subchart_under_an_alias(tmp_path):
-    shutil.copytree(CHART, tmp_path / "charts" / "quorate")
-    dependency = {"name": "quorate", "version": "*", "alias": "etcd", "condition": "etcd.enabled"}
-    parent = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": [dependency]}
-    (tmp_path / "Chart.yaml").write_text(json.dumps(parent))
-    objects = rendered("--set=etcd.enabled=true,global.imageRegistry=example.org", chart=tmp_path)
+    objects = rendered("--set=etcd.enabled=true,global.imageRegistry=example.org", chart=parent_of(tmp_path, "etcd"))
     assert "q-etcd-1" == config_of(objects).name
     assert f"example.org/quorate:{release()}" == pod_of(objects)["spec"]["containers"][0]["image"]
 

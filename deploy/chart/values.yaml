@@ -9,6 +9,7 @@ image:
   registry: ""
   repository: quorate  # the name in your registry
   tag: ""  # default: the chart's appVersion
+  digest: ""  # sha256:...; replaces the tag
   pullPolicy: IfNotPresent
   pullSecrets: []  # names
 
@@ -35,7 +36,7 @@ auth:
 backup:
   enabled: false
   restore: true  # restore when no member has data
-  restoreAt: ""  # such as "2026-03-01T14:05:00Z"; default: the newest state
+  restoreAt: ""  # such as "2026-03-01T14:05:00Z", later with the code that confirms it; default: the newest state
   s3:
     url: ""  # s3://BUCKET/PREFIX; default: the volume below
     endpoint: ""

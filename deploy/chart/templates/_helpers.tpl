@@ -2,10 +2,12 @@
 {{- default .Chart.Name .Values.nameOverride | lower | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* The name of the StatefulSet and of the clients' service: a DNS label, with room for Kubernetes' suffixes. */}}
+{{/* The name of the StatefulSet and of the clients' service: a DNS label, with room for Kubernetes' suffixes.
+A subchart always adds its own name, because the name of the release may contain several aliases. */}}
 {{- define "quorate.fullname" -}}
 {{- $name := include "quorate.name" . -}}
-{{- $full := .Values.fullnameOverride | default (contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name)) -}}
+{{- $isNamed := and (contains $name .Release.Name) (not (contains "/charts/" .Template.BasePath)) -}}
+{{- $full := .Values.fullnameOverride | default ($isNamed | ternary .Release.Name (printf "%s-%s" .Release.Name $name)) -}}
 {{- $label := regexReplaceAll "^([0-9])" (regexReplaceAll "[._]" $full "-") "q${1}" -}}
 {{- if gt (len $label) 52 -}}
 {{- printf "%s-%s" (trunc 43 $label | trimSuffix "-") (sha256sum $full | trunc 8) -}}
@@ -38,7 +40,8 @@ labels: {{- include "quorate.labels" (list $ (last .)) | nindent 2 }}
 
 {{- define "quorate.image" -}}
 {{- $registry := (.Values.global | default dict).imageRegistry | default .Values.image.registry -}}
-{{- printf "%s:%s" (list $registry .Values.image.repository | compact | join "/") (.Values.image.tag | default .Chart.AppVersion) -}}
+{{- list $registry .Values.image.repository | compact | join "/" -}}
+{{- with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end -}}
 {{- end -}}
 
 {{- define "quorate.pullSecrets" -}}
@@ -64,7 +67,12 @@ labels: {{- include "quorate.labels" (list $ (last .)) | nindent 2 }}
 {{- (get $.Values.auth (last .)).existingSecret | default (printf "%s-%s-tls" (include "quorate.fullname" $) (last .)) -}}
 {{- end -}}
 
-{{/* The names in that certificate, as JSON. */}}
+{{/* The secret that an earlier installation or upgrade has left, as JSON. Argument: (list $ NAME). */}}
+{{- define "quorate.keptSecret" -}}
+{{- lookup "v1" "Secret" (first .).Release.Namespace (last .) | toJson -}}
+{{- end -}}
+
+{{/* The names in a port's certificate, as JSON. */}}
 {{- define "quorate.dnsNames" -}}
 {{- $ := first . -}}
 {{- $names := list (printf "*.%s" (include "quorate.domain" $)) -}}

@@ -56,6 +56,17 @@ def shipped(roster, value):
     return revision
 
 
+def confirm(roster, place, chosen):
+    """Start position 0 with this time, and again with the value that it advises."""
+    first = roster.pods[0]
+    roster.set_flags(*backup_flags(place), f"--restore-at={chosen}")
+    roster.start(0)
+    assert 1 == first.process.wait(90)
+    first.kill()
+    roster.set_flags(*backup_flags(place), f"--restore-at={first.log.rpartition('or write ')[2].split()[0]}")
+    roster.start(0)
+
+
 def test_the_life_of_a_cluster_with_users(tmp_path):
     (tmp_path / "password").write_text(f"{PASSWORD}\n")
     flags = f"--root-password-file={tmp_path}/password", "--bcrypt-cost=4"
@@ -78,10 +89,12 @@ def test_the_life_of_a_cluster_with_users(tmp_path):
         healed = roster.wait_for(3)
         assert ({"q-0"}, [b"v"]) == ({name for name in members if members[name] != healed[name]}, get(roster))
 
+        (tmp_path / "password").write_text("unknown to the cluster")
         roster.scale.size = 1
         roster.stop(1, 2)
         assert {"q-0": healed["q-0"]} == roster.wait_for(1)
         put(roster, b"new")
+        (tmp_path / "password").write_text(PASSWORD)
 
         roster.scale.size = 2
         roster.start(1)
@@ -99,8 +112,7 @@ def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path, monk
         chosen = datetime.now(UTC).isoformat()
         shipped(roster, b"bad")
         first.lose_disk()
-        roster.set_flags(*backup_flags(tmp_path), f"--restore-at={chosen}")
-        roster.start(0)
+        confirm(roster, tmp_path, chosen)
         roster.wait_for(1)
         assert [b"good"] == get(roster)
         assert revision + BUMP + 1 == shipped(roster, b"later")
@@ -108,35 +120,38 @@ def test_a_chosen_time_is_restored_once_and_then_the_newest_state(tmp_path, monk
         first.lose_disk()
         roster.start(0)
         assert 1 == first.process.wait(90)
-        assert "lies before the last restore" in first.log
-        advised = first.log.rpartition("or write ")[2].split()[0]
+        assert "is not confirmed" in first.log_path.read_text().rpartition('"starting"')[2]
 
         first.kill()
         roster.set_flags(*backup_flags(tmp_path))
         roster.start(0)
         roster.wait_for(1)
         assert [b"later"] == get(roster)
-        assert advised.startswith(f"{chosen}@")
 
 
-def test_the_volume_of_an_earlier_cluster_stays_out():
-    with Roster(2) as roster:
-        first, second = roster.pods[:2]
-        founded(roster, 2, b"old")
-        roster.scale.size = 0
-        roster.stop(0, 1)
+def test_the_volumes_of_an_earlier_cluster_stay_out_though_they_are_its_majority():
+    with Roster(3) as roster:
+        first, *old = roster.pods[:3]
+        founded(roster, 3, b"old")
+        for pod in old:
+            pod.kill()
         first.lose_disk()
         roster.scale.size = 1
         founded(roster, 1, b"new")
-        roster.scale.size = 2
-        roster.start(1)
-        second.wait_for_log("empty this data directory to join")
+        roster.scale.size = 3
+        roster.start(1, 2)
+        for pod in old:
+            pod.wait_for_log("empty this data directory to join")
+        assert [b"new"] == get(roster)
+
         first.kill()
-        second.kill()
-        second.log_path.unlink()
-        roster.start(1)
-        second.wait_for_log("empty this data directory to join")
-        assert not second.is_settled
+        for pod in old:
+            pod.kill()
+            pod.log_path.unlink()
+        roster.start(1, 2)
+        for pod in old:
+            pod.wait_for_log("empty this data directory to join")
+            assert not pod.is_settled
 
 
 @pytest.mark.thorough
@@ -153,8 +168,7 @@ def test_only_a_chosen_time_is_restored_if_the_newest_state_is_damaged(tmp_path)
         roster.start(0)
         assert 1 == first.process.wait(90)
         first.kill()
-        roster.set_flags(*backup_flags(tmp_path), f"--restore-at={chosen}")
-        roster.start(0)
+        confirm(roster, tmp_path, chosen)
         roster.wait_for(1)
         assert [b"good"] == get(roster)
 
