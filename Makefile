@@ -43,7 +43,7 @@ $(shell rm -rf $(VENV))
 endif
 endif
 
-.PHONY: help run cluster down test test-all test-long retest clients upstream kubernetes chart-proof containers etcd constraints chaos chaos-long sim sim-nightly sim-backups crash-images bit-flips fuzz bench lint types imports audit format proto proto-check vendor scripts-rewrite dev check clean
+.PHONY: help run cluster down test test-all test-long retest clients upstream kubernetes chart-proof containers etcd constraints chaos chaos-long sim sim-nightly sim-backups crash-images bit-flips fuzz bench lint types imports audit docs references dist format proto proto-check vendor scripts-rewrite dev check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -114,7 +114,7 @@ fuzz: $(DEVELOPED) ## random and mutated bytes for all readers of foreign input;
 bench: $(DEVELOPED) ## measure against real etcd, side by side; BENCH=--quick for a short round
 	$(BIN)/python -m bench $(BENCH)
 
-check: lint types imports proto-check audit test ## lint, types, imports, generated code, audit and the quick tests
+check: lint types imports proto-check docs audit test ## lint, types, imports, generated code, the manual, audit and the quick tests
 
 lint: $(DEVELOPED) ## check style and formatting without changes
 	$(BIN)/ruff check .
@@ -128,6 +128,9 @@ imports: $(DEVELOPED) ## check which part imports which
 
 audit: $(DEVELOPED) ## compare installed packages with published vulnerabilities; fails if it gets no advisories
 	$(BIN)/python .ci/audit $(AUDIT)
+
+docs: $(DEVELOPED) ## build the manual as a site in build/site; fails on a broken link
+	$(BIN)/mkdocs build
 
 format: $(DEVELOPED) ## format the code and apply automatic fixes
 	$(BIN)/ruff check --fix .

@@ -49,7 +49,7 @@ def test_the_commands_of_the_readme_work(node: Shell) -> None:
 
 
 def test_the_documented_commands_create_users_and_enable_auth(node: Shell) -> None:
-    (commands,) = document.blocks("operating.md", "Users and roles")
+    (commands,) = document.blocks("security.md", "Users and roles")
     assert node.run(ENDPOINT + commands.text).endswith("Authentication Enabled\nOK\n")
     refused = "etcdctl --user app:other put other/key value 2>&1 || true"
     assert "permission denied" in node.run(ENDPOINT + refused)
