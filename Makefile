@@ -132,6 +132,13 @@ audit: $(DEVELOPED) ## compare installed packages with published vulnerabilities
 docs: $(DEVELOPED) ## build the manual as a site in build/site; fails on a broken link
 	$(BIN)/mkdocs build
 
+references: $(DEVELOPED) ## write the manual's references of flags, commands and metrics from the code
+	$(BIN)/python -m harness.manual.references
+
+dist: | $(VENV)/bin/python ## build the wheels of the server and of the client alone into dist
+	rm -rf build/lib
+	$(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist . ./packaging/client
+
 format: $(DEVELOPED) ## format the code and apply automatic fixes
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .

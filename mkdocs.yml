@@ -2,7 +2,6 @@
 site_name: Quorate
 site_dir: build/site
 strict: true
-use_directory_urls: false # the pages also open as files
 
 theme:
   name: material
@@ -33,6 +32,21 @@ markdown_extensions:
 
 plugins:
   - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [build/typing] # has a link to services/ under its installed name
+          options:
+            docstring_style: null
+            filters: ["!^_", "!^(request|within|named)$"]
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            separate_signature: true
+            show_signature_annotations: true
+            show_root_heading: true
+            show_root_full_path: false
+            show_source: false
 
 nav:
   - Start:
@@ -70,6 +84,9 @@ nav:
       - v2.md
       - other-clients.md
   - Reference:
+      - flags.md
+      - commands.md
+      - metrics.md
       - client-reference.md
       - performance.md
       - repository/CHANGELOG.md

@@ -7,6 +7,7 @@ import click
 import pytest
 import yaml
 
+from harness.manual import references
 from quorate.api.calls import ring, watches
 from quorate.api.concurrency import recipes
 from quorate.api.http import asgi
@@ -16,8 +17,8 @@ from quorate.api.port import http1, listener
 from quorate.api.v3rpc import watch, watch_stream
 from quorate.ctl import quoratectl, quorateutl
 from quorate.node.launch import PROXIES
-from quorate.node.settings import sources, validation
-from quorate.node.settings.flags import FLAGS, parse_arguments
+from quorate.node.settings import sources, usage, validation
+from quorate.node.settings.flags import parse_arguments
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCUMENTS = [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
@@ -106,10 +107,18 @@ def test_every_call_of_a_command_has_flags_that_exist(program: str, tree: click.
         assert known.issuperset(given) or "--" in words, f"{program} {command}: {set(given) - known}"
 
 
-def test_settings_explains_the_flags_that_are_not_etcds() -> None:
-    text = (ROOT / "docs" / "settings.md").read_text()
-    own = {flag.name for flag in FLAGS.values() if flag.heading == "Quorate"}
-    assert own == set(re.findall(r"^\| `--([a-z-]+)`", text, re.MULTILINE))
+@pytest.mark.parametrize("reference", [references.flags, references.commands])
+def test_a_reference_matches_the_code(reference) -> None:
+    assert (ROOT / "docs" / f"{reference.__name__}.md").read_text() == reference(), "run `make references`"
+
+
+@pytest.mark.slow
+def test_the_reference_of_metrics_matches_a_node() -> None:
+    assert (ROOT / "docs" / "metrics.md").read_text() == references.metrics(), "run `make references`"
+
+
+def test_help_says_that_a_flag_has_no_effect_if_the_log_does() -> None:
+    assert "No effect: log files are dropped" in usage.help_text().partition("--max-wals")[2].partition("  --")[0]
 
 
 def test_every_decision_is_in_the_index() -> None:

@@ -151,7 +151,9 @@ class Metrics:
     def _lags(self) -> Metric:
         """Empty on members that do not lead."""
         core = self._driver.core
-        behind = gauge("quorate_member_entries_behind", "Log entries that a member does not have yet.", labels=["To"])
+        behind = gauge(
+            "quorate_member_entries_behind", "Log entries that a member lacks; only on the leader.", labels=["To"]
+        )
         for member_id, progress in core.progress().items():
             behind.add([f"{member_id:x}"], max(0, core.last_index - progress.match_index))
         return behind
@@ -174,14 +176,14 @@ class Metrics:
             received.add([remote], self._peers.received_bytes(member_id))
             failed.add([remote], peer.sent_failures)
         yield from (known, active, lost, sent, received, failed)
-        for name, value in (
-            ("snapshot_send_success", self._driver.snapshots.sent),
-            ("snapshot_send_failures", self._driver.snapshots.send_failures),
-            ("snapshot_receive_success", self._receiver.received),
+        for name, text, value in (
+            ("snapshot_send_success", "Snapshots sent to members.", self._driver.snapshots.sent),
+            ("snapshot_send_failures", "Snapshots that could not be sent.", self._driver.snapshots.send_failures),
+            ("snapshot_receive_success", "Snapshots received from members.", self._receiver.received),
         ):
-            yield counter(prefix + name, "Snapshots between members.", value=value)
+            yield counter(prefix + name, text, value=value)
         for name, text, durations in (
             ("save_total", "Receiving an image and making it durable.", self._receiver.saves),
-            ("fsync", "Waiting for the disk at the end of that.", self._receiver.syncs),
+            ("fsync", "Waiting for the disk after receiving an image.", self._receiver.syncs),
         ):
             yield durations.metric(f"etcd_snap_db_{name}_duration_seconds", text)

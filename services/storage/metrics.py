@@ -55,7 +55,7 @@ class Metrics:
         database = self._state.store.database
         for name, text, value in (
             ("db_total_size_in_bytes", "Size of the database file.", database.size_bytes),
-            ("db_total_size_in_use_in_bytes", "Of it without free pages.", database.size_in_use_bytes),
+            ("db_total_size_in_use_in_bytes", "Size of the database without free pages.", database.size_in_use_bytes),
             ("db_open_read_transactions", "Reads on reader threads.", self._readers.running),
         ):
             yield gauge(prefix + name, text, value=value)

@@ -67,7 +67,6 @@ def test_an_amount_is_moved(client: Client) -> None:
 
 def test_derived_files_match_their_source() -> None:
     assert generate.TARGET.read_text() == generate.generated(), f"run {sys.executable} -m quorate.client.generate"
-    assert generate.PAGE.read_text() == generate.reference()
 
 
 def test_a_typing_error_in_an_answer_is_found_by_mypy(tmp_path: Path) -> None:

@@ -111,11 +111,9 @@ class Member:
     max_snapshots: Count = flag(5, "Snapshot files to keep, 0 for all.")
     max_wals: Count = flag(5, "Log files to keep, 0 for all.")
     quota_backend_bytes: int = flag(0, "Size at which writes are refused: 0 is 2 GiB, negative is no limit.")
-    backend_bbolt_freelist_type: str = flag("map", "Freelist of etcd's own backend; accepted, without effect here.")
-    backend_batch_interval: Duration = flag(
-        0, "Longest time before a commit of etcd's own backend; accepted, without effect here."
-    )
-    backend_batch_limit: int = flag(0, "Most operations in such a commit; accepted, without effect here.")
+    backend_bbolt_freelist_type: str = flag("map", "Freelist of etcd's own backend.")
+    backend_batch_interval: Duration = flag(0, "Longest time before a commit of etcd's own backend.")
+    backend_batch_limit: int = flag(0, "Most operations in a commit of etcd's own backend.")
     max_txn_ops: Count = flag(128, "Most operations in one transaction.")
     max_request_bytes: Count = flag(1_572_864, "Largest request a client may send, in bytes.")
     max_concurrent_streams: Annotated[int, Bounds(0, 2**32 - 1)] = flag(
@@ -221,12 +219,8 @@ class Compaction:
 
     auto_compaction_mode: str = flag("periodic", "'periodic' keeps a time, 'revision' keeps a number of revisions.")
     auto_compaction_retention: str = flag("0", "What to keep: hours, a duration or revisions; 0 turns it off.")
-    compaction_batch_limit: int = flag(
-        COMPACTION_BATCH_LIMIT_DEFAULT, "Revisions dropped in one step; accepted, without effect here."
-    )
-    compaction_sleep_interval: Duration = flag(
-        COMPACTION_SLEEP_MS_DEFAULT, "Pause between two steps; accepted, without effect here."
-    )
+    compaction_batch_limit: int = flag(COMPACTION_BATCH_LIMIT_DEFAULT, "Revisions dropped in one step.")
+    compaction_sleep_interval: Duration = flag(COMPACTION_SLEEP_MS_DEFAULT, "Pause between two steps.")
     corrupt_check_time: Duration = flag(0, "Time between two comparisons of the members' data; 0: never.")
     compact_hash_check_time: Duration = flag(60_000, "Time between two comparisons of compaction hashes.")
 
@@ -287,7 +281,7 @@ class Quorate:
     wait_cluster_ready_timeout: Duration = flag(
         0, "Serve gRPC after this time even if the member has not joined its cluster; 0: wait without a limit."
     )
-    record_changes: bool = flag(False, "Record the user and the time of each change. All members have to know this.")
+    record_changes: bool = flag(False, "Record the user and the time of each change. Set it on all members.")
     fair_shares: bool = flag(True, "Delay the calls of a client that floods, so that other clients do not wait.")
     console: str = flag("on", "What browsers may do at /console/: 'on', 'read-only', or 'off' for no console.")
     join: Words = flag([], "Client URLs of a running cluster; a member without data adds itself to it.")

@@ -8,6 +8,7 @@ from typing import Final
 from quorate.node.settings.config import DURATION
 from quorate.node.settings.flags import FLAGS, OWN_FLAGS, Flag
 from quorate.node.settings.go_values import duration_text
+from quorate.node.settings.validation import WITHOUT_EFFECT
 from quorate.wire.versions import ETCD_VERSION
 
 USAGE: Final = """Usage:
@@ -25,7 +26,7 @@ USAGE: Final = """Usage:
     Show all flags.
 
   quorate --config-file FILE
-    Take the settings from a YAML or JSON file; other flags and the environment are then ignored.
+    Take the settings from a YAML or JSON file; etcd's other flags and variables are then ignored.
 
   quorate gateway start [flags]
     Pass TCP connections on to members that answer.
@@ -42,7 +43,7 @@ def help_text() -> str:
     for heading in headings:
         lines.append(f"{heading}:")
         for flag in sorted((flag for flag in FLAGS.values() if flag.heading == heading), key=lambda flag: flag.name):
-            lines += _help_lines(flag.name, _default_text(flag), flag.text)
+            lines += _help_lines(flag.name, f"'{default_text(flag)}'", meaning(flag))
         lines.append("")
     lines.append("Other:")
     for name, (_kind_name, text) in sorted(OWN_FLAGS.items()):
@@ -54,15 +55,20 @@ def _help_lines(name: str, default: str, text: str) -> list[str]:
     return [f"  --{name} {default}".rstrip(), f"    {text}"]
 
 
-def _default_text(flag: Flag) -> str:
+def default_text(flag: Flag) -> str:
+    """The default as it would be typed."""
     value = flag.default
     if flag.kind == DURATION:
-        return f"'{duration_text(value)}'"
+        return duration_text(value)
     if isinstance(value, bool):
-        return f"'{str(value).lower()}'"
-    if isinstance(value, list):
-        return f"'{','.join(value)}'"
-    return f"'{value}'"
+        return str(value).lower()
+    return ",".join(value) if isinstance(value, list) else str(value)
+
+
+def meaning(flag: Flag) -> str:
+    """The help of a flag. For a flag without effect, it has the reason that the log gives."""
+    reason = WITHOUT_EFFECT.get(flag.attribute)
+    return f"{flag.text} No effect: {reason}." if reason else flag.text
 
 
 def version_text(release: str) -> str:

@@ -37,7 +37,9 @@ class Expiry:
             "Days until a certificate in use expires.",
             labels=["side", "file"],
         )
-        life = gauge("quorate_certificate_days_valid", "Days from its beginning to its end.", labels=["side", "file"])
+        life = gauge(
+            "quorate_certificate_days_valid", "Whole life of a certificate in use, in days.", labels=["side", "file"]
+        )
         now = datetime.now(UTC)
         for path in self._paths:
             certificate = _read(path)
