@@ -52,6 +52,7 @@ nav:
   - Start:
       - README.md
       - install.md
+      - tour.md
       - from-etcd.md
   - Deploy:
       - deploying.md

@@ -95,11 +95,14 @@ class Shell:
             program = programs / name
             program.write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -c "{code}" "$@"\n')
             program.chmod(0o755)
+        (programs / "python").write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} "$@"\n')
+        (programs / "python").chmod(0o755)
         if etcdctls():
             (programs / "etcdctl").symlink_to(next(iter(etcdctls().values())))
         path = f"{programs}{os.pathsep}{os.environ['PATH']}"
         own = {**servers.quorate().environment, "PATH": path, members.MARK: self.mark}
-        self._environment = {**os.environ, **own, **(environment or {})}
+        given = {name: self.placed(value) for name, value in (environment or {}).items()}
+        self._environment = {**os.environ, **own, **given}
 
     def run(self, text: str) -> str:
         """Run to the end and return the output. Fails if the exit status is not 0."""
