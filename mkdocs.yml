@@ -93,6 +93,7 @@ nav:
       - repository/CHANGELOG.md
   - Internals:
       - architecture.md
+      - repository/services/README.md
       - repository/CONTRIBUTING.md
       - testing.md
       - etcd-faults.md
