@@ -1,0 +1,37 @@
+# Builds what a release consists of, and attaches it to a draft. It pushes to no package index or image registry.
+name: release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: write # for the draft
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04 # has Docker, helm and gh
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: echo "VERSION=${GITHUB_REF_NAME#v}" >> "$GITHUB_ENV"
+      - name: wheels of server and client
+        run: make dist
+      - name: the tag is the version of the wheel and of the chart's image
+        run: |
+          test -f "dist/quorate-$VERSION-py3-none-any.whl"
+          grep --fixed-strings --line-regexp "appVersion: \"$VERSION\"" deploy/chart/Chart.yaml
+      - name: image
+        run: |
+          docker build --tag "quorate:$VERSION" .
+          docker run --rm "quorate:$VERSION" --version
+          docker save --output "dist/quorate-image-$VERSION.tar" "quorate:$VERSION"
+          gzip "dist/quorate-image-$VERSION.tar"
+      - name: chart
+        run: helm package deploy/chart --destination dist
+      - name: checksums
+        run: cp ../constraints.txt . && sha256sum -- * > SHA256SUMS
+        working-directory: dist
+      - run: gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag --notes "See CHANGELOG.md."
+        env:
+          GH_TOKEN: ${{ github.token }}
