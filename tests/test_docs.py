@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from harness.manual import references
+from harness.nodes import document
 from quorate.api.calls import ring, watches
 from quorate.api.concurrency import recipes
 from quorate.api.http import asgi
@@ -36,7 +37,7 @@ def test_every_page_can_be_reached_from_the_manual() -> None:
             reached.add(page)
             links = re.findall(r"\]\(([^)#:]+\.md)(?:#[^)]*)?\)", page.read_text())
             to_read += [page.parent / link for link in links]
-    assert {path.resolve() for path in [*DOCUMENTS, *(ROOT / "services").rglob("DESIGN.md")]} == reached
+    assert {path.resolve() for path in [*DOCUMENTS, *(ROOT / "services").rglob("*.md")]} == reached
 
 
 def test_the_names_of_the_glossary_exist_in_the_code() -> None:
@@ -55,12 +56,12 @@ def test_the_way_of_a_put_names_code_that_exists() -> None:
         assert f"def {function}(" in (ROOT / "services" / path).read_text(), f"{path}: {function}"
 
 
-@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
-def test_documents_name_only_targets_and_files_that_exist(document: Path) -> None:
-    text = document.read_text()
+@pytest.mark.parametrize("page", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
+def test_documents_name_only_targets_and_files_that_exist(page: Path) -> None:
+    text = page.read_text()
     assert make_targets().issuperset(re.findall(r"`make ([a-z-]+)`", text))
     for link in re.findall(r"\]\(([^)#:]+)\)", text):
-        assert (document.parent / link).exists(), link
+        assert (page.parent / link).exists(), link
 
 
 def test_the_list_of_etcds_faults_names_tests_that_exist() -> None:
@@ -74,8 +75,8 @@ def test_the_list_of_etcds_faults_names_tests_that_exist() -> None:
 def commands(program: str) -> list[str]:
     """Every call of a program in the documents, as one line without comments."""
     found = []
-    for document in DOCUMENTS:
-        text = re.sub(r"\\\n\s*", "", document.read_text())
+    for page in DOCUMENTS:
+        text = re.sub(r"\\\n\s*", "", page.read_text())
         found += re.findall(rf"^(?:    )?(?:\$ )?{program} ((?:-|[a-z]+ ).*?)(?:  +#.*)?$", text, re.MULTILINE)
     assert found
     return found
@@ -83,6 +84,7 @@ def commands(program: str) -> list[str]:
 
 @pytest.mark.parametrize("command", sorted(set(commands("quorate"))))
 def test_every_call_of_quorate_has_valid_flags_and_values(command: str) -> None:
+    command = command.replace("$CLIENT", "127.0.0.1:2379").replace("$PEER", "127.0.0.1:2380").replace("$NAME", "n1")
     words = re.sub(r"(-urls) …", r"\1 http://10.0.0.1:2380", command).replace("=…,", "=http://10.0.0.1:2380,").split()
     if words[0] in (*PROXIES, "supervisorctl"):
         return
@@ -135,7 +137,7 @@ def test_sample_configuration_is_accepted() -> None:
 
 def test_kubernetes_manifest_starts_the_node_with_flags_that_exist() -> None:
     documents = list(yaml.safe_load_all((ROOT / "deploy" / "kubernetes.yaml").read_text()))
-    stateful = next(document for document in documents if document["kind"] == "StatefulSet")
+    stateful = next(each for each in documents if each["kind"] == "StatefulSet")
     arguments = stateful["spec"]["template"]["spec"]["containers"][0]["args"]
     config = sources.gather(parse_arguments([word.replace("$(POD)", "quorate-0") for word in arguments]), {}).config()
     assert set(config.initial_members) == {"quorate-0", "quorate-1", "quorate-2"}
@@ -164,10 +166,9 @@ def test_the_compose_files_give_valid_settings(node: str) -> None:
 
 
 def test_the_tls_section_of_a_configuration_file_matches_the_flags(tmp_path: Path) -> None:
-    text = (ROOT / "docs" / "tls.md").read_text()
-    (block,) = re.findall(r"^```yaml\n(client-transport-security:.*?)^```", text, re.DOTALL | re.MULTILINE)
-    (tmp_path / "conf.yml").write_text(block)
-    (command,) = re.findall(r"^```sh\nquorate (--name m1 .*?)```", text, re.DOTALL | re.MULTILINE)
+    (block,) = document.blocks("tls.md", "In a configuration file")
+    (tmp_path / "conf.yml").write_text(block.text)
+    command = document.blocks("tls.md", "Three members with TLS")[0].text.removeprefix("quorate ")
     by_file = sources.gather(parse_arguments([f"--config-file={tmp_path}/conf.yml"]), {}).config()
     by_flags = sources.gather(parse_arguments(command.replace("\\\n", " ").split()), {}).config()
     for name in ("cert_file", "key_file", "client_cert_auth", "trusted_ca_file"):

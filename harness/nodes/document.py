@@ -5,6 +5,7 @@
 - Any other block of `sh` runs to its end. Its output must match the block of `text` that follows it, where `…` stands
   for any text within a line.
 - A block of `yaml` whose first line is `# name` is the content of that file.
+- Consecutive blocks with `$PEER` run once for each member of "Three members" in deploying.md, with its variables.
 """
 
 import os
@@ -16,6 +17,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -72,7 +74,22 @@ def blocks(page: str, heading: str) -> list[Block]:
     """The blocks below a heading, in order."""
     fenced = re.findall(r"^```(\w+)\n(.*?)^```$", section(page, heading), re.DOTALL | re.MULTILINE)
     assert fenced, heading
-    return [Block(*block) for block in fenced]
+    story = []
+    for is_of_each, group in groupby(fenced, lambda block: "$PEER" in block[1]):
+        texts = list(group)
+        for variables in _terminals() if is_of_each else [{}]:
+            story += [Block(language, _filled(text, variables)) for language, text in texts]
+    return story
+
+
+def _terminals() -> list[dict[str, str]]:
+    lines = re.findall(r"^    (NAME=.*)$", section("deploying.md", "Three members"), re.MULTILINE)
+    assert lines
+    return [dict(word.split("=") for word in line.split()) for line in lines]
+
+
+def _filled(text: str, variables: dict[str, str]) -> str:
+    return re.sub(r"\$(\w+)", lambda found: variables.get(found[1], found[0]), text)
 
 
 def headings(page: str) -> list[str]:

@@ -25,7 +25,7 @@ from tests.ctl.importing import LEASE, LEASE_TTL_S, fill, imported, pairs
 
 GENERATIONS: Final = ("3.4", "3.5", reference.GENERATION, "quorate")
 COMMAND_S: Final = 60
-# Moves between two versions of etcd confirm the table in docs/backup.md, but run little code of Quorate.
+# Moves between two versions of etcd confirm what docs/backup.md says, but run little code of Quorate.
 DIRECTIONS: Final = [
     pytest.param(*pair, marks=pytest.mark.clients if "quorate" not in pair else ())
     for pair in pairs_of(GENERATIONS, repeat=2)

@@ -14,14 +14,13 @@ from harness.programs.etcd import etcdctls
 from tests.cluster.manual.engine import engine_answers
 
 IN_CONTAINERS: Final = "A container with a configuration file"
-PLAYED: Final = [
-    ("deploying.md", "One node"),
-    ("deploying.md", "Three members"),
-    ("deploying.md", "From one member to three"),
-    ("deploying.md", "A configuration file"),
-    ("v2.md", "Keys"),
-    ("tls.md", "Three members with TLS"),
-    ("tls.md", "From plain to TLS, member by member"),
+ONE: Final = ("deploying.md", "One node")
+THREE: Final = ("deploying.md", "Three members")
+PLAYED: Final = [  # sections that continue each other
+    [ONE, ("deploying.md", "From one member to three")],
+    [THREE, ("tls.md", "Certificates"), ("tls.md", "From plain to TLS, member by member")],
+    [("deploying.md", "A configuration file")],
+    [("v2.md", "Keys")],
 ]
 
 
@@ -32,9 +31,9 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
 
 
 @pytest.mark.skipif(not etcdctls() or shutil.which("curl") is None, reason="etcdctl or curl is not installed")
-@pytest.mark.parametrize(("page", "heading"), PLAYED)
-def test_a_deployment_has_the_documented_output(shell: Shell, page: str, heading: str) -> None:
-    shell.play(document.blocks(page, heading))
+@pytest.mark.parametrize("sections", PLAYED, ids=lambda sections: sections[-1][1])
+def test_a_deployment_has_the_documented_output(shell: Shell, sections: list[tuple[str, str]]) -> None:
+    shell.play([block for section in sections for block in document.blocks(*section)])
 
 
 @pytest.mark.containers

@@ -10,24 +10,11 @@ from harness.programs.etcd import etcdctls
 
 
 @pytest.mark.skipif(not etcdctls() or shutil.which("curl") is None, reason="etcdctl or curl is not installed")
-def test_the_documented_tls_commands_work(tmp_path: Path) -> None:
-    certificates, node, clients, *_update = [
-        block.text for block in document.blocks("tls.md", "Certificates") if block.language == "sh"
-    ]
-    with document.shell(tmp_path) as shell:
-        assert shell.run(certificates).count("good for") == 3
-        shell.start(node)
-        shell.wait_ready()
-        told = shell.run(clients)
-    assert told.startswith("OK\nfoo\nbar\n")
-    assert '"health":"true"' in told
-    assert '"name":"m1"' in told
-
-
-@pytest.mark.skipif(not etcdctls(), reason="etcdctl is not installed")
 def test_certificates_are_renewed_and_the_ca_is_rotated_without_a_restart(tmp_path: Path) -> None:
     cluster = document.blocks("tls.md", "Three members with TLS")
     with document.shell(tmp_path) as shell:
+        (certificates,) = document.blocks("tls.md", "Certificates")
+        assert shell.run(certificates.text).count("good for") == 3
         shell.play(cluster)
         for heading in document.headings("rotation.md"):
             shell.play(document.blocks("rotation.md", heading))
