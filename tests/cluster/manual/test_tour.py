@@ -1,5 +1,6 @@
 """The tour of the manual, command by command. Variables replace the default ports and the time limits."""
 
+import re
 import shutil
 from pathlib import Path
 
@@ -7,7 +8,7 @@ import pytest
 
 from harness.deadlines import wait_until
 from harness.nodes import document
-from harness.nodes.document import Block
+from harness.nodes.document import Block, Shell
 
 CLIENT, PEER = "http://127.0.0.1:2379", "http://127.0.0.1:2380"
 ENVIRONMENT = {
@@ -23,14 +24,18 @@ ENVIRONMENT = {
 RESTORE = f"quorateutl restore --initial-cluster default={PEER} --initial-advertise-peer-urls {PEER}"
 
 
+def is_backed_up(shell: Shell) -> bool:
+    page = shell.run(f"curl --silent {CLIENT}/metrics")
+    revisions = re.findall(r"^(?:quorate_backup|etcd_debugging_mvcc_current)_revision (\d+)", page, re.MULTILINE)
+    return len(revisions) == 2 and revisions[0] == revisions[1]
+
+
 @pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not installed")
 @pytest.mark.timeout(900)
 def test_the_tour_has_the_documented_output(tmp_path: Path) -> None:
-    story = [block for heading in document.headings("tour.md") for block in document.blocks("tour.md", heading)]
-    start, *rest = (Block(block.language, block.text.replace("quorateutl restore", RESTORE)) for block in story)
     with document.shell(tmp_path, ENVIRONMENT) as shell:
-        shell.start(start.text)
-        shell.wait_ready()
-        # A reader is slower than the start of the backup process.
-        wait_until(lambda: "quorate_backup_shipping 1" in shell.run(f"curl --silent {CLIENT}/metrics"), "it ships")
-        shell.play(rest)
+        for heading in document.headings("tour.md"):
+            if heading == "Restore the backup":  # a reader is slower than the backup
+                wait_until(lambda: is_backed_up(shell), "the backup has all changes", within_s=300)
+            story = document.blocks("tour.md", heading)
+            shell.play([Block(block.language, block.text.replace("quorateutl restore", RESTORE)) for block in story])
