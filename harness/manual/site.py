@@ -37,6 +37,8 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Point each link at the place of its target on the site."""
     uri = page.file.src_uri
     source = ROOT / uri.removeprefix(OUTSIDE) if uri.startswith(OUTSIDE) else DOCS / uri
+    if uri.startswith((OUTSIDE, "adr/")):
+        page.meta.setdefault("search", {"boost": 0.3})  # a user's pages come first
 
     def moved(link: re.Match[str]) -> str:
         target = (source.parent / link["path"]).resolve()
