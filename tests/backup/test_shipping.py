@@ -8,9 +8,9 @@ import pytest
 
 from quorate.backup import note, targets
 from quorate.backup.restore.choice import Unreachable
-from quorate.backup.shipping import shipper, sightings, writer
+from quorate.backup.shipping import shipper, timestamps, writer
 from quorate.backup.shipping.shipper import Refused
-from quorate.backup.shipping.sightings import Sightings
+from quorate.backup.shipping.timestamps import Timestamps
 from quorate.node.places import RESTORED_FROM
 from quorate.storage.backup import changes, restoration
 from quorate.storage.backup.changes import Marks, Source, Unreadable
@@ -287,9 +287,9 @@ def test_a_target_on_the_disk_of_the_member_leaves_it_room(tmp_path, monkeypatch
     assert [] == os.listdir(tmp_path / "target" / "a")  # noqa: PTH208 - names
 
 
-def test_sightings_are_merged_and_still_enclose_each_change(world, monkeypatch, tmp_path):
-    monkeypatch.setattr(sightings, "SIGHTINGS_MAX", 8)
-    seen, made = Sightings(tmp_path / "seen", world.clock), {}
+def test_timestamps_are_merged_and_still_enclose_each_change(world, monkeypatch, tmp_path):
+    monkeypatch.setattr(timestamps, "TIMESTAMPS_MAX", 8)
+    seen, made = Timestamps(tmp_path / "seen", world.clock), {}
     for index in range(1, 100):
         seen.note_read(seen.now(), index - 1)
         world.clock.now += 1
@@ -299,14 +299,14 @@ def test_sightings_are_merged_and_still_enclose_each_change(world, monkeypatch, 
         assert seen.after(index - 1)[0].since_ms < time_ms <= seen.after(index - 1)[0].time_ms
 
 
-def test_sightings_survive_a_restart_in_a_file_of_bounded_size(world, monkeypatch, tmp_path):
-    monkeypatch.setattr(sightings, "APPENDED_MAX", 5)
-    seen = Sightings(file := tmp_path / "seen", world.clock)
+def test_timestamps_survive_a_restart_in_a_file_of_bounded_size(world, monkeypatch, tmp_path):
+    monkeypatch.setattr(timestamps, "APPENDED_MAX", 5)
+    seen = Timestamps(file := tmp_path / "seen", world.clock)
     for index in range(1, 50):
         world.clock.now += 1
         seen.note(Marks(index, index, -1))
         seen.forget(index - 3)
     file.write_bytes(file.read_bytes() + b"cut")
     assert [47, 48, 49] == [each.revision for each in seen.after(46)]
-    assert seen.after(46) == Sightings(file, world.clock).after(46)
+    assert seen.after(46) == Timestamps(file, world.clock).after(46)
     assert file.stat().st_size < 400

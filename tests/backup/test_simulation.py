@@ -8,7 +8,7 @@ from harness import seeds
 from quorate.backup.archive import Archive, BadFile, Locked
 from quorate.backup.catalog import History
 from quorate.backup.restore import replay
-from quorate.backup.shipping import retention, sightings, writer
+from quorate.backup.shipping import retention, timestamps, writer
 from quorate.backup.shipping.duty import Backlog, Duty
 from tests.backup import simulation
 from tests.backup.simulation import Violation, simulate
@@ -46,7 +46,7 @@ def a_lagging_member_dates_changes(patch):
 
 
 def a_step_of_the_clock_is_not_noticed(patch):
-    patch.setattr(sightings, "STEP_S", 10**12)
+    patch.setattr(timestamps, "STEP_S", 10**12)
     patch.setattr(History, "is_ambiguous", lambda *_: False)
 
 

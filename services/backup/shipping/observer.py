@@ -10,8 +10,8 @@ from math import inf
 from typing import Any, Final
 
 from quorate.backup.shipping.duty import Backlog
-from quorate.backup.shipping.sightings import Sightings
-from quorate.node.places import SIGHTINGS_FILE
+from quorate.backup.shipping.timestamps import Timestamps
+from quorate.node.places import TIMESTAMPS_FILE
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.backup.changes import Source, Unreadable
@@ -29,7 +29,7 @@ class Observer:
 
     def __init__(self, config: Config, confirm: Confirm, since: float, clock: Any = system.clock) -> None:
         self.clock = clock
-        self.sightings = Sightings(config.run_path / SIGHTINGS_FILE, clock)
+        self.timestamps = Timestamps(config.run_path / TIMESTAMPS_FILE, clock)
         self.latest: Confirmation | None = None  # until the first, the database may be one that storage rejects
         self._confirm = confirm
         self._source = Source(config.database_path)
@@ -45,17 +45,17 @@ class Observer:
     def look(self) -> None:
         with suppress(Unreadable):  # the shipper reports it
             now, marks = self.clock.monotonic(), self._source.marks()
-            self.sightings.note(marks)
+            self.timestamps.note(marks)
             with self._lock:
                 self._backlog.note(max(marks.applied_index, self._applied_index), now)
 
     def confirm(self) -> Confirmation | None:
-        began = self.sightings.now()
+        began = self.timestamps.now()
         if (confirmed := self._confirm()) is not None:
             status, _ = self.latest = confirmed
             self._applied_index = status.raftAppliedIndex
             self._led_at = self.clock.monotonic() if status.leader == status.header.member_id else -inf
-            self.sightings.note_read(began, status.raftAppliedIndex)
+            self.timestamps.note_read(began, status.raftAppliedIndex)
         return confirmed
 
     def covered_at(self, index: int) -> float:

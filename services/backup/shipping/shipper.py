@@ -200,8 +200,8 @@ class Shipper:
             case Relation.OWN:
                 log.info("continuing the backup", history=head.history, after=head.member, revision=self.state.revision)
                 first = head.continued_in(segment_after(self._archive.segments(head.history)))
-                epoch, now_ms = self.observer.sightings.note(self._source.marks())
-                next_ms = next((each.time_ms for each in self.observer.sightings.after(head.position[0])), now_ms)
+                epoch, now_ms = self.observer.timestamps.note(self._source.marks())
+                next_ms = next((each.time_ms for each in self.observer.timestamps.after(head.position[0])), now_ms)
                 if -SKEW_MS <= next_ms - head.time_ms <= 1000 * (self._idle_s + self._interval_s) + SKEW_MS:
                     self._start(first, epoch, head.time_ms)
                 else:  # a pause cannot be told from another clock
@@ -217,7 +217,7 @@ class Shipper:
         if not self._may_begin_full or (confirmed := self.observer.confirm()) is None:
             return
         with self._source.transaction():
-            connection, (epoch, now_ms) = self._source.detach(), self.observer.sightings.now()
+            connection, (epoch, now_ms) = self._source.detach(), self.observer.timestamps.now()
         with ExitStack() as unused:
             unused.callback(connection.close)
             index, revision, _ = changes.marks_of(connection)
@@ -283,7 +283,7 @@ class Shipper:
     def _read(self, writer: Writer) -> None:
         writer.fields |= {"had_base": self.survey.base is not None, "peers": self._peers()}
         if writer.has_room and not self._is_overtaken:
-            complete_ms = self.observer.sightings.complete_ms
+            complete_ms = self.observer.timestamps.complete_ms
             try:
                 with self._source.transaction() as connection:
                     writer.read(connection, complete_ms)
@@ -342,7 +342,7 @@ class Shipper:
         if self._is_requested:  # the operator accepts that earlier files are lost
             writer.fields["has_lost_files"] = False
         with suppress(Overtaken), ExitStack() as unused:  # the next read is overtaken too
-            complete_ms = self.observer.sightings.complete_ms
+            complete_ms = self.observer.timestamps.complete_ms
             with self._source.transaction() as connection:
                 writer.read(connection, complete_ms)
                 if writer.is_behind:
@@ -420,7 +420,7 @@ class Shipper:
         has_moved = head != survey.head
         survey.record(head)
         if head is not None and survey.base is not None:
-            self.observer.sightings.forget(head.position.applied_index)
+            self.observer.timestamps.forget(head.position.applied_index)
             if has_moved and self._writer is None:
                 self._write_problem = ""
         self._retry_s = RETRY_S

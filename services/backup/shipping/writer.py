@@ -33,7 +33,7 @@ class Writer:
         self.is_behind = False  # the last read left changes in the database
         self.fields: dict[str, Any] = {}
         self._archive = archive
-        self._sightings = observer.sightings
+        self._timestamps = observer.timestamps
         self._monotonic = observer.clock.monotonic
         self._zero_at = self._monotonic() - first.elapsed_ms / 1000
         self._follower = Follower(first.position)
@@ -65,17 +65,17 @@ class Writer:
         return sum(len(body) for _, body in self._queue) < QUEUED_BYTES_MAX
 
     def read(self, connection: Connection, complete_ms: int) -> None:
-        """Read a slice of changes. `complete_ms` is that of the sightings before the transaction. Raises as
+        """Read a slice of changes. `complete_ms` is that of the timestamps before the transaction. Raises as
         `Follower.read`.
         """
-        epoch, now_ms = self._sightings.note(changes.marks_of(connection))
+        epoch, now_ms = self._timestamps.note(changes.marks_of(connection))
         if epoch != self._epoch:
             self._change_clock(epoch, now_ms)
             complete_ms = 0
         before = self._follower.position
-        seen = self._sightings.after(before.applied_index)
+        seen = self._timestamps.after(before.applied_index)
         steps = self._follower.read(
-            connection, [changes.Sighting(each.time_ms, each.revision) for each in seen], now_ms
+            connection, [changes.Timestamp(each.time_ms, each.revision) for each in seen], now_ms
         )
         self.is_behind = bool(steps) and not steps[-1].is_whole
         if steps:

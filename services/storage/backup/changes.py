@@ -81,7 +81,7 @@ class Position(NamedTuple):
     checksum: int  # CRC-32C of this record
 
 
-class Sighting(NamedTuple):
+class Timestamp(NamedTuple):
     """The database had this revision at this time."""
 
     time_ms: int
@@ -210,8 +210,8 @@ class Follower:
         self._lease_rows: set[tuple[int, ...]] = set()
         self._hashes: dict[bytes, dict[bytes, int]] = {}  # of the other values, by bucket and key
 
-    def read(self, connection: sqlite3.Connection, sightings: Sequence[Sighting], now_ms: int) -> list[Step]:
-        """The next steps, one for each later sighting; none if nothing has changed. The last one is whole unless there
+    def read(self, connection: sqlite3.Connection, timestamps: Sequence[Timestamp], now_ms: int) -> list[Step]:
+        """The next steps, one for each later timestamp; none if nothing has changed. The last one is whole unless there
         is more to read. After an exception nothing counts as read.
         """
         marks, before = marks_of(connection), self.position
@@ -222,7 +222,7 @@ class Follower:
         records, position = _records_after(connection, before, marks.revision)
         moments = moments_backup.between(connection, before.revision, position.revision)
         edits = [(revision, (MOMENTS, key, value)) for revision, key, value in moments]
-        steps = _steps(sorted([*edits, *records], key=itemgetter(0)) if edits else records, sightings, now_ms)
+        steps = _steps(sorted([*edits, *records], key=itemgetter(0)) if edits else records, timestamps, now_ms)
         if position.revision == marks.revision:
             position = position._replace(applied_index=marks.applied_index)
             table_edits = self._table_edits(connection, marks)
@@ -312,11 +312,11 @@ def _records_after(
     return records, Position(applied_index, revision, digest, last, checksum)
 
 
-def _steps(edits: list[tuple[int, Edit]], sightings: Sequence[Sighting], now_ms: int) -> list[Step]:
-    """Group edits by the first sighting that included their revision."""
+def _steps(edits: list[tuple[int, Edit]], timestamps: Sequence[Timestamp], now_ms: int) -> list[Step]:
+    """Group edits by the first timestamp that included their revision."""
     steps: list[Step] = []
     start = 0
-    for time_ms, revision in chain(sightings, [Sighting(now_ms, schema.REVISION_MAX)]):
+    for time_ms, revision in chain(timestamps, [Timestamp(now_ms, schema.REVISION_MAX)]):
         end = bisect_right(edits, revision, start, key=itemgetter(0))
         if end > start:
             steps.append(Step(min(time_ms, now_ms), edits[end - 1][0], False, [edit for _, edit in edits[start:end]]))

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from quorate.storage.backup.changes import Marks
 from quorate.wire import system
 
-SIGHTINGS_MAX: Final = 36_000  # an hour of a busy cluster; then every two become one
+TIMESTAMPS_MAX: Final = 36_000  # an hour of a busy cluster; then every two become one
 APPENDED_MAX: Final = 1000
 READS_MAX: Final = 64  # linearizable reads whose index the database has not reached yet
 STEP_S: Final = 1.0  # a smaller step of the wall clock begins no epoch
@@ -27,7 +27,7 @@ READING_S: Final = 0.1  # a longer time between the readings of the two clocks m
 _SAVED: Final = Struct("<qqQQ")
 
 
-class Sighting(NamedTuple):
+class Timestamp(NamedTuple):
     """The changes up to an index and a revision were made between two Unix times."""
 
     since_ms: int  # 0 if unknown
@@ -43,26 +43,26 @@ class Reading(NamedTuple):
     time_ms: int
 
 
-class Sightings:
-    """The sightings that are not in the backup yet, in order. For several threads."""
+class Timestamps:
+    """The timestamps that are not in the backup yet, in order. For several threads."""
 
     def __init__(self, file: Path, clock: Any = system.clock) -> None:
         """`file` keeps them over a restart of this process."""
-        self.complete_ms = 0  # the sightings include all changes of the cluster before this time
+        self.complete_ms = 0  # the timestamps include all changes of the cluster before this time
         self._lock = system.threads.RLock()
         self._file = file
         self._clock = clock
         self._epoch = 0
         self._offset_s: float = clock.time() - clock.monotonic()
         self._reads: deque[tuple[int, int]] = deque(maxlen=READS_MAX)  # time and index
-        self._seen: list[Sighting] = []
+        self._seen: list[Timestamp] = []
         with suppress(OSError):
             saved = file.read_bytes()
-            self._seen = list(map(Sighting._make, _SAVED.iter_unpack(saved[: len(saved) - len(saved) % _SAVED.size])))
+            self._seen = list(map(Timestamp._make, _SAVED.iter_unpack(saved[: len(saved) - len(saved) % _SAVED.size])))
         if self._seen and self._seen[-1].time_ms > self.now().time_ms:
             self._seen = []
         self._index = self._seen[-1].applied_index if self._seen else 0
-        self._appendable = 0  # sightings until the file is written anew, without the forgotten ones
+        self._appendable = 0  # timestamps until the file is written anew, without the forgotten ones
 
     def now(self) -> Reading:
         with self._lock:
@@ -82,11 +82,11 @@ class Sightings:
         with self._lock:
             now = self.now()
             if marks.applied_index > self._index:
-                if len(self._seen) >= SIGHTINGS_MAX:
+                if len(self._seen) >= TIMESTAMPS_MAX:
                     pairs = zip(self._seen[::2], self._seen[1::2], strict=True)
                     self._seen = [later._replace(since_ms=earlier.since_ms) for earlier, later in pairs]
                 since_ms = self.complete_ms or (self._seen[-1].since_ms if self._seen else 0)
-                self._seen.append(Sighting(since_ms, now.time_ms, marks.applied_index, marks.revision))
+                self._seen.append(Timestamp(since_ms, now.time_ms, marks.applied_index, marks.revision))
                 self._index = marks.applied_index
                 self._save()
             self._advance()
@@ -99,12 +99,12 @@ class Sightings:
                 self._reads.append((began.time_ms, index))
                 self._advance()
 
-    def after(self, index: int) -> list[Sighting]:
+    def after(self, index: int) -> list[Timestamp]:
         with self._lock:
             return self._seen[self._place(index) :]
 
     def forget(self, index: int) -> None:
-        """Merge the sightings up to an index into one. A target that falls back may need their changes again."""
+        """Merge the timestamps up to an index into one. A target that falls back may need their changes again."""
         with self._lock:
             if place := self._place(index):
                 self._seen[:place] = [self._seen[place - 1]._replace(since_ms=0)]
@@ -114,7 +114,7 @@ class Sightings:
             self.complete_ms = max(self.complete_ms, self._reads.popleft()[0])
 
     def _save(self) -> None:
-        appendable, self._appendable = self._appendable, 0  # after a failure, the file may end within a sighting
+        appendable, self._appendable = self._appendable, 0  # after a failure, the file may end within a timestamp
         with suppress(OSError):
             with self._file.open("ab" if appendable else "wb") as file:
                 file.writelines(_SAVED.pack(*each) for each in self._seen[-1 if appendable else 0 :])
