@@ -20,7 +20,7 @@ from quorate.api.calls.ring import Ring
 from quorate.api.calls.stamps import Stamper
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.api.calls.watches import Watches
-from quorate.api.clients.desk import Desk, Fields
+from quorate.api.clients.control import ClientControl, Fields
 from quorate.api.concurrency.election import Election
 from quorate.api.concurrency.lock import Lock
 from quorate.api.concurrency.recipes import Recipes
@@ -179,7 +179,9 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
         viewer = checkup.Viewer(True, may_manage, calls.callers.state.enabled, bool(is_open))
         return await checkup.examine(this_node, config, await checkup.basis(this_node), viewer)
 
-    desk = Desk(ring, calls, this_node, server.clients, lifecycle.worker_number(), config.api_workers, examine)
+    control = ClientControl(
+        ring, calls, this_node, server.clients, lifecycle.worker_number(), config.api_workers, examine
+    )
     Sampler(ring, lifecycle.worker_number())
     if config.enable_v2 and lifecycle.worker_number() == 0:
         warn_of_v2(ring, calls)
@@ -208,7 +210,7 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
             config.run_path,
             config=config,
             v2_is_open=v2_is_open if config.enable_v2 else None,
-            desk=desk,
+            control=control,
         )
         return make_pages(services, config.enable_grpc_gateway, with_profiles=config.enable_pprof)
 

@@ -97,7 +97,7 @@ class Kind(IntEnum):
     WANTED = 32  # to api the header of a chunk that had to wait; back the chunk without its abandoned commands
     DROP_RESULT = 33  # the head of a RESULT_PART. To storage: no client waits for the rest. To api: it is compacted
     LIMITS = 34  # wire.limits: all limits of users
-    CLIENTS = 35  # CLIENTS: between the api workers of any two members; see `api.clients.desk`
+    CLIENTS = 35  # CLIENTS: between the api workers of any two members; see `api.clients.control`
     RESULT_SIZE = 36  # RESULT_BYTES: the size of an answer whose first parts were sent; the others wait for room
     RESULT_ROOM = 37  # RESULT_BYTES: storage may read this answer up to so many bytes from its beginning
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorate.api.clients.lines import Clients
+from quorate.api.clients.connections import Clients
 from quorate.api.clients.usage import Client
 
 CALL_BYTES: Final = 10 * 1024  # in the order of clients, this traffic weighs as much as one call
@@ -49,7 +49,7 @@ class Row:
 
 def rows_of(clients: Clients, now: float) -> list[Row]:
     """The clients of a worker that have load or a connection, the busiest first."""
-    lines = clients.open_lines(now)
+    connections = clients.open_connections(now)
     usages, seconds = clients.usages.recent(now)
     rows = {}
     for client, usage in usages.items():
@@ -58,12 +58,12 @@ def rows_of(clients: Clients, now: float) -> list[Row]:
         row.calls, row.refused, row.received_bytes, row.sent_bytes = rates
         for prefix, calls in Counter(usage.prefixes).most_common(2):  # the second may win in the sum of the workers
             row.prefixes[prefix.decode("latin-1")] = calls / seconds
-    for client, line in lines:
+    for client, connection in connections:
         row = rows.get(client) or rows.setdefault(client, Row(client))
         row.connections += 1
-        row.watchers += (watchers := line.watchers)
-        if watchers and line.prefix and not row.prefixes:
-            row.prefixes[line.prefix.decode("latin-1")] = 0.0
+        row.watchers += (watchers := connection.watchers)
+        if watchers and connection.prefix and not row.prefixes:
+            row.prefixes[connection.prefix.decode("latin-1")] = 0.0
     return sorted(rows.values(), key=lambda row: row.weight, reverse=True)
 
 

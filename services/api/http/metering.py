@@ -17,7 +17,7 @@ from urllib.parse import unquote_to_bytes
 from quorate.api.calls.dispatch import Calls, Context
 from quorate.api.calls.identities import NAME_LETTERS_MAX, user_of
 from quorate.api.calls.limiter import OVER_LIMIT, PROBES
-from quorate.api.clients.lines import Clients, Line
+from quorate.api.clients.connections import ClientConnection, Clients
 from quorate.api.clients.prefixes import prefix_of
 from quorate.api.clients.usage import Client
 from quorate.api.http.asgi import App, BodyTooLarge, Message, Receive, Scope, Send, read_body
@@ -57,15 +57,15 @@ class Metered:
         self._now = asyncio.get_running_loop().time
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        line: Line = scope["state"]["line"]
+        connection: ClientConnection = scope["state"]["connection"]
         api = "v1" if scope["path"].startswith(GUARDED) else self._api
         user = scope["state"]["common_name"][:NAME_LETTERS_MAX]
         if self._calls.callers.state.enabled and api in ("gateway", "v1"):
             user = await self._signed_in(scope) or user
-        client = line.client
+        client = connection.client
         if client is None or client.user != user or client.api != api:
-            client = line.client = Client(line.address, user, api)
-            self._clients.lines.add(line)
+            client = connection.client = Client(connection.address, user, api)
+            self._clients.connections.add(connection)
         usage_of, now = self._clients.usages.of, self._now
         usage = usage_of(client, now())
         usage.calls += 1
@@ -75,8 +75,8 @@ class Metered:
         weight = 1 if usage.calls <= SAMPLED_CALLS else 0 if usage.calls % SAMPLED_CALLS else SAMPLED_CALLS
         key = _key_in_url(scope) if weight and api in ("v1", "v2") else b""
         if key:
-            line.prefix = prefix_of(key)
-            usage.count_prefix(line.prefix, weight)
+            connection.prefix = prefix_of(key)
+            usage.count_prefix(connection.prefix, weight)
         is_watch = _is_watch(scope, api)
         allowance = self._calls.limiter.allowances.get(user)
         if allowance is not None and (is_watch or self._is_free(scope, api)):
@@ -99,8 +99,8 @@ class Metered:
                 if allowance is not None:
                     allowance.charge(len(body))
                 if is_key_sought and (key := _key_in_body(body, api)):
-                    line.prefix = prefix_of(key)
-                    usage.count_prefix(line.prefix, weight)
+                    connection.prefix = prefix_of(key)
+                    usage.count_prefix(connection.prefix, weight)
                 is_key_sought = False
             return message
 
@@ -111,11 +111,11 @@ class Metered:
                     allowance.charge(len(body))
             await send(message)
 
-        line.watches += is_watch
+        connection.watches += is_watch
         try:
             await self._app(scope, receive_counted, send_counted)
         finally:
-            line.watches -= is_watch
+            connection.watches -= is_watch
 
     async def _signed_in(self, scope: Scope) -> str:
         """The user of the request's token; empty if there is no valid one."""

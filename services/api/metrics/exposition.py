@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector
 from quorate.api.calls.counters import REQUESTS, Outcomes, Tally, Traffic
 from quorate.api.calls.limiter import Limiter
 from quorate.api.calls.watches import Watches
-from quorate.api.clients.lines import Clients
+from quorate.api.clients.connections import Clients
 from quorate.node.metrics import render
 from quorate.node.settings.features import FEATURE_GATES
 from quorate.proto.methods import METHODS

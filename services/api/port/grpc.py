@@ -23,7 +23,7 @@ from quorate.api.calls.dispatch import NO_CONTEXT, Context, Responses, Route, St
 from quorate.api.calls.downloads import Download
 from quorate.api.calls.limiter import OVER_LIMIT
 from quorate.api.calls.protocols import CallStream, Cancel, Done, InParts, StreamDone, accepting_parts, watchers_of
-from quorate.api.clients.lines import SETTLED_CALLS, Clients, Line, Meter
+from quorate.api.clients.connections import SETTLED_CALLS, ClientConnection, Clients, Meter
 from quorate.api.clients.shares import STEP_S, Share
 from quorate.api.http.asgi import App
 from quorate.api.http2.connection import Connection
@@ -444,7 +444,7 @@ class GrpcConnection(asyncio.Protocol):
                 "root_path": "",
                 "client": _address(transport.get_extra_info("peername")),
                 "server": _address(transport.get_extra_info("sockname")),
-                "state": {"common_name": self._common_name, "line": Line(transport)},
+                "state": {"common_name": self._common_name, "connection": ClientConnection(transport)},
             }
             self._plain = PlainRequests(self.engine, self._offer.app, scope, self._flush_soon, self._end_plain)
         return self._plain

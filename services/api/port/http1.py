@@ -21,7 +21,7 @@ import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
-from quorate.api.clients.lines import Line
+from quorate.api.clients.connections import ClientConnection
 from quorate.api.http.asgi import App, Message, Receive, Scope, Send, ends_with_client
 
 HEAD_BYTES_MAX: Final = 64 * 1024  # request line and headers; as much as on HTTP/2
@@ -50,7 +50,7 @@ class Http1(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self.app_state["line"] = Line(transport)
+        self.app_state["connection"] = ClientConnection(transport)
 
     def data_received(self, data: bytes) -> None:
         self._unset_keepalive_if_required()

@@ -14,7 +14,7 @@ from google.protobuf.message import Message
 
 from quorate.api.calls.node_view import NodeView
 from quorate.api.calls.protocols import SMALL_PARTS, Calls, Certified, Metadata, call
-from quorate.api.clients.desk import Desk
+from quorate.api.clients.control import ClientControl
 from quorate.api.http.gateway.application import metadata_of
 from quorate.api.http.origins import certified_name
 from quorate.api.http.rest.budget import PAGE_BYTES, REST_S_MAX, Budget, acquire, json_bytes, too_much
@@ -77,7 +77,7 @@ class Services:
     run_path: Path | None = None  # directory with the sockets of the node's processes
     config: Config | None = None
     v2_is_open: Callable[[], Awaitable[bool]] | None = None  # whether guests may write below /v2; None without /v2
-    desk: Desk | None = None  # for requests about clients
+    control: ClientControl | None = None  # for requests about clients
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a search through the keys, in memory
     summing: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by a request that reads the whole database
     importing: asyncio.Lock = field(default_factory=asyncio.Lock)  # held by an import of a file

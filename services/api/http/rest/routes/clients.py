@@ -5,7 +5,7 @@ from typing import Annotated, Final, Literal, Self
 from fastapi import Path, Query, Request
 from pydantic import Field, model_validator
 
-from quorate.api.clients.desk import ROWS_MAX, Answers, Desk, Target
+from quorate.api.clients.control import ROWS_MAX, Answers, ClientControl, Target
 from quorate.api.clients.reports import Row
 from quorate.api.http.rest.explorer import Way
 from quorate.api.http.rest.models import Body, Model
@@ -106,7 +106,7 @@ async def list_clients(
 ) -> ClientList:
     """Needs no majority. If auth is enabled, only root may list clients."""
     await _root(store, "local")
-    members = await _desk(store).survey()
+    members = await _control(store).survey()
     rows = [(answers.member, row) for answers in members for row in answers.clients]
     rows.sort(key=lambda each: each[1].weight, reverse=True)
     return ClientList(clients=[_view(*each) for each in rows[:limit]], total=len(rows), silent=_silent(members))
@@ -124,13 +124,13 @@ async def disconnect_client(
 ) -> Disconnected:
     """The client may connect again at once. The connection of this request stays open."""
     name = await _root(store, "local")
-    desk, line = _desk(store), request.state.line
+    control, connection = _control(store), request.state.connection
     target = Target(address, "" if user == "-" else user, api)
-    line.is_spared = True
+    connection.is_spared = True
     try:
-        members = await desk.disconnect(target, f"{name}@{line.address}".removeprefix("@"))
+        members = await control.disconnect(target, f"{name}@{connection.address}".removeprefix("@"))
     finally:
-        line.is_spared = False
+        connection.is_spared = False
     return Disconnected(connections=sum(answers.closed for answers in members), silent=_silent(members))
 
 
@@ -138,7 +138,7 @@ async def disconnect_client(
 async def list_limits(store: Reader) -> LimitList:
     """The limits that this member enforces. Needs no majority."""
     await _root(store, "local")
-    found = sorted(_desk(store).limits.items())
+    found = sorted(_control(store).limits.items())
     return LimitList(limits=[LimitView(user=user, **limit._asdict()) for user, limit in found])
 
 
@@ -147,14 +147,14 @@ async def set_limit(store: Writer, user: User, wanted: Rates) -> LimitView:
     """Replaces both rates. The first limit needs all members, and versions before 0.3.0 cannot take part after it."""
     await _root(store, "current")
     limit = limits.Limit(wanted.calls_per_s, wanted.bytes_per_s)
-    await _desk(store).change_limit(user, limit)
+    await _control(store).change_limit(user, limit)
     return LimitView(user=user, **limit._asdict())
 
 
 @router.delete("/limits/{user}", summary="Remove the limit of a user", status_code=204)
 async def remove_limit(store: Writer, user: User) -> None:
     await _root(store, "current")
-    await _desk(store).change_limit(user, limits.NO_LIMIT)
+    await _control(store).change_limit(user, limits.NO_LIMIT)
 
 
 async def _root(store: Store, way: Way) -> str:
@@ -165,10 +165,10 @@ async def _root(store: Store, way: Way) -> str:
     return grants.user
 
 
-def _desk(store: Store) -> Desk:
-    if store.services.desk is None:
+def _control(store: Store) -> ClientControl:
+    if store.services.control is None:
         raise CallFailed.of(Code.UNAVAILABLE, "this api process runs without a node")
-    return store.services.desk
+    return store.services.control
 
 
 def _silent(members: list[Answers]) -> list[Silent]:

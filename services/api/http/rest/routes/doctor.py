@@ -89,8 +89,8 @@ async def _ask(store: Store, request: Request, member: Member, viewer: Viewer) -
 
     A URL at which another member answers has no failure, as this member was not asked: all may advertise localhost.
     """
-    config, desk = store.services.config, store.services.desk
-    if desk and member.connected and (found := await desk.examine(int(member.id, 16), viewer.may_manage)):
+    config, control = store.services.config, store.services.control
+    if control and member.connected and (found := await control.examine(int(member.id, 16), viewer.may_manage)):
         return Report(next(iter(member.client_urls), ""), found.status, found.members, clock_s=found.clock_s)
     failures = {}
     token, is_secure = request.headers.get("authorization", ""), request.url.scheme == "https"

@@ -23,7 +23,7 @@ SETTLED_CALLS: Final = 251  # a prime, so that the samples do not follow a cycle
 GRPC: Final = "grpc"
 
 
-class Line:
+class ClientConnection:
     """One connection."""
 
     __slots__ = ("__weakref__", "address", "client", "is_spared", "prefix", "transport", "watches")
@@ -51,18 +51,18 @@ class Clients:
     def __init__(self) -> None:
         self.usages = Usages()
         self.shares = Shares()
-        self.lines: WeakSet[Line] = WeakSet()  # those that have made a call; a line belongs to its connection
+        self.connections: WeakSet[ClientConnection] = WeakSet()  # those that have made a call; the ports own them
         self.disconnected = 0  # connections that an operator has closed
 
-    def open_lines(self, now: float) -> list[tuple[Client, Line]]:
+    def open_connections(self, now: float) -> list[tuple[Client, ClientConnection]]:
         """The open connections with their clients. Their load is settled."""
-        lines = [line for line in self.lines if line.transport is not None and not line.transport.is_closing()]
-        for line in lines:
-            line.settle(now)
-        return [(line.client, line) for line in lines if line.client is not None]
+        connections = [one for one in self.connections if one.transport is not None and not one.transport.is_closing()]
+        for connection in connections:
+            connection.settle(now)
+        return [(connection.client, connection) for connection in connections if connection.client is not None]
 
 
-class Meter(Line):
+class Meter(ClientConnection):
     """A connection over HTTP/2 with its gRPC calls. Each request of a stream is a call."""
 
     __slots__ = (
@@ -89,7 +89,7 @@ class Meter(Line):
         self._count_watchers = count_watchers
         self._user = common_name[:NAME_LETTERS_MAX]
         self._turn = 0
-        clients.lines.add(self)
+        clients.connections.add(self)
 
     @property
     def watchers(self) -> int:

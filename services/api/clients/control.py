@@ -23,7 +23,7 @@ from quorate.api.calls.gate import Gate
 from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
-from quorate.api.clients.lines import Clients
+from quorate.api.clients.connections import Clients
 from quorate.api.clients.reports import Row, rows_of, summed
 from quorate.api.clients.usage import Client
 from quorate.node import logs
@@ -93,7 +93,7 @@ class Answers:
         return f"answered for only {len(self.rows)} of {self.workers} api workers" if self.rows else "did not answer"
 
 
-class Desk:
+class ClientControl:
     """This is api worker `worker` of `workers`."""
 
     def __init__(
@@ -235,9 +235,9 @@ class Desk:
 
     def _close(self, target: Target, by: str) -> int:
         closed: dict[Client, int] = {}
-        for client, line in self._clients.open_lines(self._ring.now()):
-            if target.matches(client) and not line.is_spared and line.transport is not None:
-                line.transport.abort()
+        for client, connection in self._clients.open_connections(self._ring.now()):
+            if target.matches(client) and not connection.is_spared and connection.transport is not None:
+                connection.transport.abort()
                 closed[client] = closed.get(client, 0) + 1
         for (address, user, api), connections in closed.items():
             log.warn("disconnected a client", address=address, user_name=user, api=api, connections=connections, by=by)
