@@ -13,7 +13,7 @@ from quorate.api.calls.readiness import wait_joined
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics import tracing
 from quorate.api.port.listener import Listener, ListenSocket
-from quorate.node.process import board, lifecycle, memory
+from quorate.node.process import lifecycle, memory, scoreboard
 from quorate.node.settings.config import Config
 
 ACCEPT_S: Final = 5.0  # of a start, during which connections wait in the backlog; a usual start joins sooner
@@ -76,7 +76,7 @@ async def follow_neighbours(ring: Ring, calls: Calls) -> None:
     """Follow which processes of the node hang. Raises BrokenLink if a frame of one is missing."""
     while True:
         ring.check_gaps()
-        calls.note_hung(board.hung())
+        calls.note_hung(scoreboard.hung())
         await asyncio.sleep(NEIGHBOURS_S)
 
 

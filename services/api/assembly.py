@@ -46,7 +46,7 @@ from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.watch import Watch
 from quorate.node import logs
 from quorate.node.places import ALLOWANCES_FILE, CALLS_SOCKET, LEDGER_FILE
-from quorate.node.process import board, lifecycle
+from quorate.node.process import lifecycle, scoreboard
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.node.settings.features import feature_states
@@ -253,15 +253,15 @@ def names_of(config: Config) -> list[str]:
 def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) -> Callable[[], Awaitable[str]]:
     """Create the source of the page /metrics. The metrics library is loaded at the first scrape."""
     ledger: Ledger | None = None
-    program = board.program_of("api", lifecycle.worker_number())
+    program = scoreboard.program_of("api", lifecycle.worker_number())
 
     async def scrape() -> str:
         from quorate.api.metrics import page
 
         nonlocal ledger
         others = await node.reports()
-        starts = board.starts()
-        if starts and ledger is None:  # without a board, restarts are not noticed
+        starts = scoreboard.starts()
+        if starts and ledger is None:  # without a scoreboard, restarts are not noticed
             ledger = page.Ledger(config.run_path / LEDGER_FILE)
         own = Report(metrics().text(), program, starts.get(program, 0))
         text = page.merge([own, *others], ledger) + page.restarts(starts)

@@ -25,7 +25,7 @@ from quorate.node.backup_state import State
 from quorate.node.disk import quarantine
 from quorate.node.metrics import render
 from quorate.node.places import RENDERED_FILE
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.errors import CallFailed
@@ -79,12 +79,12 @@ async def if_available(asking: Awaitable[A]) -> A | None:
 
 def cannot_answer() -> bool:
     """Whether a process that a status needs has ended."""
-    return not ANSWERING.isdisjoint(board.down())
+    return not ANSWERING.isdisjoint(scoreboard.down())
 
 
 async def basis(node: NodeView) -> Basis:
     """With the node's own rights. While a process is down, the status has only what this worker knows."""
-    has_consensus = "consensus" not in board.down()
+    has_consensus = "consensus" not in scoreboard.down()
     listed = (await if_available(node.members()) if has_consensus else None) or []  # none while consensus hangs
     if not cannot_answer():
         return Basis(await node.status(), listed)
@@ -135,8 +135,8 @@ async def examine(node: NodeView, config: Config | None, known: Basis, viewer: V
         is_anonymous=not viewer.is_known,
         has_joined=node.has_joined(),
         read_s=read_s,
-        down=board.down(),
-        restarts=board.restarts(),
+        down=scoreboard.down(),
+        restarts=scoreboard.restarts(),
         descriptor_share=max(map(_descriptor_share, [*texts, _own_descriptors()])),
         disk_free_bytes=machine.free_bytes,
         has_quarantine=machine.has_quarantine,
@@ -171,7 +171,7 @@ async def examine(node: NodeView, config: Config | None, known: Basis, viewer: V
 async def _timed_read(node: NodeView, status: rpc.StatusResponse) -> float | None:
     """No read is tried if its failure has a known cause."""
     is_refused = status.isLearner or any("alarm:CORRUPT" in error for error in status.errors)
-    if not status.leader or is_refused or cannot_answer() or not ANSWERING.isdisjoint(board.hung()):
+    if not status.leader or is_refused or cannot_answer() or not ANSWERING.isdisjoint(scoreboard.hung()):
         return None
     began = time.monotonic()
     try:

@@ -18,7 +18,7 @@ from quorate.backup.shipping.observer import CONFIRM_S, Observer
 from quorate.backup.shipping.shipper import Refused, Shipper, Surroundings
 from quorate.backup.shipping.verifier import Verifier
 from quorate.node.backup_state import State
-from quorate.node.process import board, lifecycle
+from quorate.node.process import lifecycle, scoreboard
 from quorate.node.settings.config import Config
 from quorate.storage.backup.sender import NICENESS
 from quorate.wire import system
@@ -52,7 +52,7 @@ def main(config: Config) -> None:
     serving = in_background(partial(api_link.serve, config.run_path, commands))
     saved = State()
     while not stop.wait(TURN_S):
-        board.beat()
+        scoreboard.beat()
         if (state := replace(shipper.report())).differs_from(saved):
             state.save(config.run_path)
             saved = state

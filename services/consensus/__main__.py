@@ -35,7 +35,7 @@ from quorate.consensus.start.bootstrap import Start
 from quorate.consensus.start.new_cluster import TERMS_APART_MAX
 from quorate.node import logs
 from quorate.node.places import CALLS_SOCKET, SEGMENT_VARIABLE
-from quorate.node.process import board, lifecycle, memory
+from quorate.node.process import lifecycle, memory, scoreboard
 from quorate.node.process.lifecycle import OperatorError, StartAgain
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
@@ -75,7 +75,7 @@ class Process:
         started = {member.id for member in known.members.values() if member.client_urls}
         self._peers = Peers(loop, settings, known, started, lambda: self.member.driver, self.removed.set)
         self.round_trips = RoundTrips(self._peers)
-        host = Host(self.removed.set, self._read_metrics, self._traffic, board.delivered())
+        host = Host(self.removed.set, self._read_metrics, self._traffic, scoreboard.delivered())
         rng = random.Random(start.meta.member_id ^ system.clock.time_ns())  # noqa: S311 - no secret
         self.member: LocalMember = LocalMember(config, start, endpoint, self._peers, host, rng)
         self._receiver = SnapshotReceiver(loop, config.database_path.parent, self._install)

@@ -39,7 +39,7 @@ class Host(NamedTuple):
     on_removed: Callable[[], None] = lambda: None
     read_metrics: Callable[[], bytes] = bytes
     traffic: Callable[[], str] = str  # JSON for the v2 API
-    delivered: MutableSequence[int] | None = None  # `board.delivered`
+    delivered: MutableSequence[int] | None = None  # `scoreboard.delivered`
 
 
 def recover(config: Config, start: Start, rng: random.Random) -> tuple[RaftCore, KnownMembers]:

@@ -21,7 +21,7 @@ from quorate.discovery import joining
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import logs
 from quorate.node.disk.directories import sync_directory
-from quorate.node.launcher import succession
+from quorate.node.launcher import exec_chain
 from quorate.node.places import SUPERVISOR_PID_VARIABLE
 from quorate.node.process import lifecycle
 from quorate.node.process.default_signals import end_on_signals
@@ -37,7 +37,7 @@ PAUSE_S: Final = 0.5
 def start() -> None:
     """Start the process. The kernel ends it with the calling process, which becomes the supervisor."""
     environment = os.environ | {SUPERVISOR_PID_VARIABLE: str(os.getpid())}
-    subprocess.Popen(succession.python(__name__), env=environment)
+    subprocess.Popen(exec_chain.python(__name__), env=environment)
 
 
 async def attempt(config: Config, connection: Connection, fetch: FetchMembers) -> bool:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from quorate.doctor.findings import Answer, Facts, Finding, has_fault, name_of, worst_first
 from quorate.doctor.samples import SYNCS, Samples, by_label, percentile
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 
@@ -44,7 +44,7 @@ class Condition:
     has_joined: bool = True
     read_s: float | None = None  # duration of a linearizable read: inf if it failed, None if none was tried
     down: Sequence[str] = ()  # programs
-    restarts: Mapping[str, Sequence[int]] = field(default_factory=dict)  # as `board.restarts`
+    restarts: Mapping[str, Sequence[int]] = field(default_factory=dict)  # as `scoreboard.restarts`
     descriptor_share: float = 0.0  # of the process that is nearest to its limit
     disk_free_bytes: int | None = None  # the lesser of the database's disk and the log's
     has_quarantine: bool = False
@@ -70,12 +70,12 @@ ERRORS: Final = (
         "a member has other data than the rest: see its log, and let it rebuild its database",
     ),
     Rule(
-        rf"^quorate: the (?P<process>[\w-]+) process {board.HANGS}$",
+        rf"^quorate: the (?P<process>[\w-]+) process {scoreboard.HANGS}$",
         "bad",
         "hang",
         "the {process} process does not respond: the node restarts it unless it is busy; see the log",
     ),
-    Rule(rf"^quorate: the (?P<process>[\w-]+) process {board.IS_DOWN}$", "bad", "down", DOWN),
+    Rule(rf"^quorate: the (?P<process>[\w-]+) process {scoreboard.IS_DOWN}$", "bad", "down", DOWN),
     Rule(
         "^quorate: the disk of this member is full|not fit to lead: the log's disk is full",
         "bad",
@@ -175,11 +175,11 @@ def _errors(condition: Condition) -> Iterator[Finding]:
 
 def _processes(condition: Condition) -> Iterator[Finding]:
     for program in condition.down:
-        level = "warning" if program in board.OPTIONAL else "bad"
+        level = "warning" if program in scoreboard.OPTIONAL else "bad"
         yield Finding(level, "down", DOWN.format(process=program), {"process": program})
     for program, ages_s in condition.restarts.items():
         recent = [age_s for age_s in ages_s if age_s < RESTARTS_WITHIN_S]
-        if len(recent) >= board.RESTARTS_KEPT:
+        if len(recent) >= scoreboard.RESTARTS_KEPT:
             text = f"the {program} process was restarted {len(recent)} times in the last {recent[-1]:,} s: see the log"
             yield Finding(
                 "warning", "restarts", text, {"process": program, "times": len(recent), "seconds": recent[-1]}

@@ -218,7 +218,7 @@ def batches(changes: Iterable[Change], ops_max: int) -> Iterator[list[Change]]:
     return bulk.batches(changes, lambda change: change.size, ops_max, TXN_BYTES)
 
 
-async def rehearse(keys: Keys, all_batches: Sequence[list[Change]], has_user: bool) -> None:
+async def dry_run(keys: Keys, all_batches: Sequence[list[Change]], has_user: bool) -> None:
     """Raise what would stop the import halfway: a request that is too large, or a missing permission."""
     if len(all_batches) < 2:  # one transaction is whole by itself
         return

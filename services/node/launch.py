@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from quorate.node import logs, umask
-from quorate.node.launcher import control, etcd_data, preparation, run_directory, succession
+from quorate.node.launcher import control, etcd_data, exec_chain, preparation, run_directory
 from quorate.node.places import (
     API_MORE_VARIABLE,
     CONFIG_VARIABLE,
@@ -49,7 +49,7 @@ def main() -> None:
     """Start a node with the arguments and the environment of this process; does not return."""
     end_on_signals()
     if sys.argv[1:2] and sys.argv[1] in PROXIES:
-        succession.exec_python(succession.python("quorate.proxy", *sys.argv[1:]), os.environ)
+        exec_chain.exec_python(exec_chain.python("quorate.proxy", *sys.argv[1:]), os.environ)
     if sys.argv[1:2] == ["supervisorctl"]:
         control.main(sys.argv[2:], SUPERVISOR_FILE)
         sys.exit(0)
@@ -62,11 +62,11 @@ def main() -> None:
     try:
         preparation.own_directories(config)
         if etcd_data.restored_cluster(config) is not None:
-            adoption = succession.python("quorate.ctl.files.adoption", config.data_dir, *sys.orig_argv)
-            succession.exec_python(adoption, os.environ)
+            adoption = exec_chain.python("quorate.ctl.files.adoption", config.data_dir, *sys.orig_argv)
+            exec_chain.exec_python(adoption, os.environ)
         if etcd_data.needs_conversion(config):
             settings = json.dumps({name: getattr(config, name) for name in SWAP_SETTINGS})
-            succession.exec_python(succession.python("quorate.swap", settings, *sys.orig_argv), os.environ)
+            exec_chain.exec_python(exec_chain.python("quorate.swap", settings, *sys.orig_argv), os.environ)
         preparation.prepare_data_directory(config)
         config, lock = preparation.prepare_run_directory(config)
         try:
@@ -156,7 +156,7 @@ def _start_supervisor(config: Config, lock: int) -> NoReturn:
     if not has_temporary_directory():  # SQLite needs one to sort and rebuild
         environment["TMPDIR"] = config.run_dir
     if config.roster or config.join or config.has_discovery or config.restore_from_backup:
-        succession.exec_python(succession.python("quorate.discovery"), environment)
+        exec_chain.exec_python(exec_chain.python("quorate.discovery"), environment)
     exec_supervisor(environment)
 
 
@@ -177,8 +177,8 @@ def resume(config: Config) -> NoReturn:
 def exec_supervisor(environment: dict[str, str]) -> NoReturn:
     """Replace this process by the supervisor of the node whose settings the environment names."""
     title = json.loads(environment.get(TITLE_VARIABLE, "[]"))
-    succession.exec_python(
-        succession.python("quorate.node.supervise", str(_supervisor_file(environment)), *title), environment
+    exec_chain.exec_python(
+        exec_chain.python("quorate.node.supervise", str(_supervisor_file(environment)), *title), environment
     )
 
 

@@ -29,7 +29,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from quorate.node import logs
-from quorate.node.launcher import run_directory, succession
+from quorate.node.launcher import exec_chain, run_directory
 from quorate.node.launcher.outlet import Outlet
 from quorate.node.launcher.watchdog import Watchdog
 from quorate.node.places import (
@@ -42,7 +42,7 @@ from quorate.node.places import (
     STEWARDS_VARIABLE,
     SUPERVISOR_PID_VARIABLE,
 )
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.node.process.default_signals import STOP_SIGNALS, accept_signals
 from quorate.node.process.init_system import Relay, open_relay
 
@@ -121,7 +121,7 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
         self._wait_for_any = options.waitpid
         options.waitpid = self._waitpid
         self._log = logs.named()
-        self._watchdog = _share_board(options)
+        self._watchdog = _share_scoreboard(options)
 
     def runforever(self) -> None:
         events.subscribe(events.ProcessLogEvent, self._forward)
@@ -189,7 +189,7 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
             self._log.warn("service ended; starting it again", service=name, ending=self._ending)
 
     def _gave_up(self, event: Any) -> None:
-        if self.options.mood == SupervisorStates.RUNNING and event.process.config.name not in board.OPTIONAL:
+        if self.options.mood == SupervisorStates.RUNNING and event.process.config.name not in scoreboard.OPTIONAL:
             self._end(f"service {event.process.config.name} does not stay up")
 
     def _end(self, sentence: str) -> None:
@@ -198,21 +198,21 @@ class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
         self.options.mood = SupervisorStates.SHUTDOWN
 
 
-def _share_board(options: Any) -> Watchdog | None:
-    """Create the node's board and let the services inherit it. Supervisor closes all other descriptors in a child."""
-    descriptor = board.create()
+def _share_scoreboard(options: Any) -> Watchdog | None:
+    """Create the node's scoreboard for the services. Supervisor closes all other descriptors in a child."""
+    descriptor = scoreboard.create()
     if descriptor is None:
         logs.named().warn("cannot share memory with the services; a service that hangs is not noticed")
         return None
     close = options.close_fd
     options.close_fd = lambda number: os.set_inheritable(number, True) if number == descriptor else close(number)
-    return Watchdog(board.Board(descriptor), time.monotonic())
+    return Watchdog(scoreboard.Scoreboard(descriptor), time.monotonic())
 
 
 def main() -> None:
     """Run the node whose settings the environment names. The arguments are supervisor's file, and a title if any."""
     if sys.argv[2:]:
-        succession.set_title(sys.argv[2:])
+        exec_chain.set_title(sys.argv[2:])
     os.environ[SUPERVISOR_PID_VARIABLE] = str(os.getpid())
     config = SimpleNamespace(**json.loads(Path(os.environ[CONFIG_VARIABLE]).read_bytes()))
     run_path = Path(config.run_dir)
@@ -245,7 +245,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         fcntl.flock(directory, fcntl.LOCK_SH | fcntl.LOCK_NB)
     if "%" in str(run_path):  # supervisor would expand % in values, and print the environment in its error message
         os.environ[RUN_DIR_VARIABLE] = f"/proc/self/fd/{directory}"
-    (run_path / LEDGER_FILE).unlink(missing_ok=True)  # it refers to the starts on the last board
+    (run_path / LEDGER_FILE).unlink(missing_ok=True)  # it refers to the starts on the last scoreboard
     os.environ[BACKUPS_VARIABLE] = "1" if getattr(config, "backup_to", "") else "0"  # absent from older settings
     has_steward = getattr(config, "roster", None) or getattr(config, "root_password_file", "")
     os.environ[STEWARDS_VARIABLE] = "1" if has_steward else "0"
@@ -269,7 +269,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         os.close(lock)
         launch.resume(Config(**vars(config)))
     if options.mood == SupervisorStates.RESTARTING:
-        succession.exec_python(sys.orig_argv, os.environ)  # itself again, as `supervisorctl reload` asks
+        exec_chain.exec_python(sys.orig_argv, os.environ)  # itself again, as `supervisorctl reload` asks
     return node
 
 

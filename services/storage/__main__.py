@@ -13,7 +13,7 @@ from quorate.node.clock import Clock
 from quorate.node.disk import quarantine
 from quorate.node.logs import Log
 from quorate.node.problem_log import ProblemLog
-from quorate.node.process import board, lifecycle, memory
+from quorate.node.process import lifecycle, memory, scoreboard
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.storage.db import schema, snapshot
@@ -109,7 +109,7 @@ def opened(config: Config, clock: Clock, log: Log) -> State:
                 state = State.open(config, now)
         except DiskFull as finding:
             full_disk.report(now, str(finding))
-            board.beat()
+            scoreboard.beat()
             system.clock.sleep(FULL_DISK_S)
             continue
         if full_disk.is_active:

@@ -16,7 +16,7 @@ from typing import Final
 from quorate.node.clock import Clock
 from quorate.node.disk import quarantine
 from quorate.node.logs import Log
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.node.settings.config import Config
 from quorate.storage.answers import Answers
 from quorate.storage.background import Background
@@ -150,7 +150,7 @@ class Service:
     def run(self) -> None:
         """Serve until `stop`, or until a snapshot has to be installed."""
         while not self.is_stopping:
-            board.beat()
+            scoreboard.beat()
             self.turn(IDLE_MS)
         if self.snapshots.to_install is None:
             with suppress(DiskFull):  # rows without room are replayed from the log

@@ -13,7 +13,7 @@ import sys
 from quorate.consensus.log.wal import NoSpace
 from quorate.node import logs
 from quorate.node.disk.space import is_full
-from quorate.node.launcher import succession
+from quorate.node.launcher import exec_chain
 from quorate.node.process.default_signals import end_on_signals
 from quorate.node.settings.config import Config
 from quorate.storage.db.database import DiskFull
@@ -52,7 +52,7 @@ def main() -> None:
         failure = attempt(config)
     if failure:
         sys.exit(f"quorate: cannot take over {config.data_dir} (--data-dir) from etcd, because {failure}")
-    succession.exec_launcher(sys.argv[2:])
+    exec_chain.exec_launcher(sys.argv[2:])
 
 
 if __name__ == "__main__":

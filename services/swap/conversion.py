@@ -33,7 +33,7 @@ from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import etcd_reader, restoration
 from quorate.storage.backup.bbolt.reader import BboltFile
-from quorate.swap import etcd_member, moves, rehearsal, undo
+from quorate.swap import dry_run, etcd_member, moves, undo
 from quorate.swap.etcd_member import EtcdMember
 from quorate.swap.refusal import BY_FILE, REPLACE, Refused
 from quorate.wire import system
@@ -156,7 +156,7 @@ def _write_database(member: EtcdMember, target: Path, quota_bytes: int | None) -
         reason = f"Quorate needs {size_bytes} bytes for its data, and would soon refuse writes"
         raise Refused(reason, f"give all members --quota-backend-bytes={2 * size_bytes}, or compact etcd first")
     restoration.place(target, meta.snapshot_index, meta.snapshot_term, meta.membership.cluster_id, alarms)
-    rehearsal.check(target, member.entries, has_auth or bool(alarms))
+    dry_run.check(target, member.entries, has_auth or bool(alarms))
 
 
 def _write_log(member: EtcdMember, directory: Path) -> None:

@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from quorate.node.clock import Clock
 from quorate.node.logs import Log
 from quorate.node.metrics import gauge, render
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.watch.broadcaster import NO_GROUP, Hub
 from quorate.watch.groups import Fan, Group, Worker
 from quorate.wire.messages import NO, YES, Kind, Part
@@ -63,7 +63,7 @@ class Service:
     def run(self) -> None:
         """Serve until `stop`."""
         while not self.is_stopping:
-            board.beat()
+            scoreboard.beat()
             self.turn(int(TICK_S * 1000))
 
     def stop(self) -> None:

@@ -12,7 +12,7 @@ from quorate.consensus.recovery import lost_database, lost_log
 from quorate.doctor import member as rules
 from quorate.doctor import samples
 from quorate.doctor.findings import Finding
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.proto import rpc_pb2 as rpc
 from quorate.storage.read_requests import DISK_FULL
 
@@ -56,8 +56,8 @@ CASES = [
     ({"status": {"dbSize": 500 * MIB, "dbSizeInUse": 100 * MIB}}, "good well, note free-space"),
     (error("memberID:7 alarm:NOSPACE "), "bad no-space"),
     (error("memberID:7 alarm:CORRUPT "), "bad corrupt"),
-    (error(board.hang_message("api-2")), "bad hang"),
-    (error(board.down_message("watch")) | {"down": ["watch"]}, "bad down"),
+    (error(scoreboard.hang_message("api-2")), "bad hang"),
+    (error(scoreboard.down_message("watch")) | {"down": ["watch"]}, "bad down"),
     (error(DISK_FULL) | {"disk_free_bytes": 0}, "bad disk-full"),
     *(
         (
@@ -142,4 +142,4 @@ def test_the_limits_are_those_of_the_alerts() -> None:
     alerts = (ROOT / "deploy/prometheus-rules.yml").read_text()
     assert f"days_left < {rules.CERTIFICATE_DAYS} " in alerts
     assert f"days_valid / {1 / rules.CERTIFICATE_LIFE_SHARE:g}\n" in alerts
-    assert f"restarts_total[{rules.RESTARTS_WITHIN_S // 60}m]) > {board.RESTARTS_KEPT - 1}\n" in alerts
+    assert f"restarts_total[{rules.RESTARTS_WITHIN_S // 60}m]) > {scoreboard.RESTARTS_KEPT - 1}\n" in alerts

@@ -9,7 +9,7 @@ from quorate.consensus.raft.messages import EntryKind
 from quorate.proto import rpc_pb2 as rpc
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
-from quorate.swap import rehearsal
+from quorate.swap import dry_run
 from quorate.swap.etcd_log import EtcdEntry
 from quorate.swap.refusal import Refused
 from quorate.swap.translation import translate
@@ -100,7 +100,7 @@ def test_a_granted_lease_expires_like_one_from_the_database(tmp_path):
 )
 def test_an_entry_that_only_some_versions_allow_is_refused(tmp_path, log):
     with pytest.raises(Refused, match="versions of etcd differ"):
-        rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
+        dry_run.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 
 @pytest.mark.parametrize(
@@ -120,7 +120,7 @@ def test_a_grant_that_etcd_may_store_otherwise_is_refused(tmp_path, ranges, is_r
             request(1203, rpc.AuthRoleGrantPermissionRequest(name="r", perm={"key": key, "range_end": range_end}))
         )
     with pytest.raises(Refused, match="versions of etcd differ") if is_refused else nullcontext():
-        rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
+        dry_run.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 
 MAY_WRITE_K = [
@@ -153,11 +153,11 @@ MAY_WRITE_K = [
 def test_a_transaction_is_in_doubt_only_if_some_version_allows_it(tmp_path, disputed, denied_by_all):
     log = [*AUTH, *MAY_WRITE_K, request(6, rpc.TxnRequest(success=[disputed], **denied_by_all), b"guest")]
     with nullcontext() if denied_by_all else pytest.raises(Refused, match="versions of etcd differ"):
-        rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
+        dry_run.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 
-def test_a_rehearsal_accepts_what_all_versions_judge_alike_and_changes_nothing(tmp_path):
+def test_a_dry_run_accepts_what_all_versions_judge_alike_and_changes_nothing(tmp_path):
     log = [*AUTH, request(6, NESTED, b"root"), request(4, PUT, b"guest")]
-    rehearsal.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
+    dry_run.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
     with closing(State(tmp_path / "db", 2, 0, 0.0)) as state:
         assert (1, False) == (state.store.revision, state.auth.enabled)

@@ -462,7 +462,7 @@ class SimNode:
         self.is_gone = False  # removed from the cluster
         self.down_until = 0
         self.configure()
-        self.delivered = [0]  # the word of the node's board
+        self.delivered = [0]  # the word of the node's scoreboard
         self.consensus = ConsensusHost(self)
         self.storage = StorageHost(self)
         self.watch = WatchHost(self)

@@ -16,8 +16,8 @@ class Waiting:
     """One chunk and the callbacks for its answers. A call to consensus is a chunk of one command."""
 
     __slots__ = (
-        *("abandoned", "commands", "dones", "earliest", "kind", "left"),
-        *("number", "packed", "part_at", "parts", "sooner", "started_at"),
+        *("abandoned", "commands", "callbacks", "earliest", "kind", "left"),
+        *("number", "packed", "part_at", "parts", "deadlines", "started_at"),
     )
 
     def __init__(self, kind: int, number: int, started_at: float) -> None:
@@ -26,9 +26,9 @@ class Waiting:
         self.started_at = started_at
         self.commands: list[bytes] = []  # until the chunk is sent; those of writes until it is answered
         self.packed = b""  # once the chunk is sent, if it may be sent again
-        self.dones: list[Done | None] = []  # None: answered
+        self.callbacks: list[Done | None] = []  # None: answered
         self.left = 0  # commands without an answer
-        self.sooner: dict[int, float] = {}  # position: deadline set by the client
+        self.deadlines: dict[int, float] = {}  # position: deadline set by the client
         self.earliest = inf  # the earliest of these deadlines
         self.parts: dict[int, list[memoryview]] | None = None  # position: what has arrived of a large answer
         self.part_at = -inf  # when the last of these parts arrived
@@ -49,22 +49,22 @@ class Waiting:
 
         Positions change, so no answer to the chunk may be on its way.
         """
-        commands, dones, sooner = self.commands, self.dones, self.sooner
-        self.commands, self.dones, self.sooner = [], [], {}
+        commands, callbacks, deadlines = self.commands, self.callbacks, self.deadlines
+        self.commands, self.callbacks, self.deadlines = [], [], {}
         unwanted = []
-        for position, (command, done) in enumerate(zip(commands, dones, strict=True)):
+        for position, (command, done) in enumerate(zip(commands, callbacks, strict=True)):
             if done is None:
                 continue
             if self.is_abandoned(done):
                 unwanted.append((done, errors.CONTEXT_CANCELED))
-            elif sooner.get(position, inf) <= now:
+            elif deadlines.get(position, inf) <= now:
                 unwanted.append((done, errors.CONTEXT_DEADLINE_EXCEEDED))
             else:
-                if position in sooner:
-                    self.sooner[len(self.dones)] = sooner[position]
+                if position in deadlines:
+                    self.deadlines[len(self.callbacks)] = deadlines[position]
                 self.commands.append(command)
-                self.dones.append(done)
-        self.left = len(self.dones)
+                self.callbacks.append(done)
+        self.left = len(self.callbacks)
         return unwanted
 
 
@@ -92,7 +92,9 @@ class Lane:
     def keep_with_next(self, body_bytes: int) -> None:
         """Close the open chunk if the next command would fill it, so that the command after it gets the same chunk."""
         chunk = self.open
-        if chunk is not None and (len(chunk.dones) + 1 >= COMMANDS_MAX or self.bytes + body_bytes >= CHUNK_BYTES_MAX):
+        if chunk is not None and (
+            len(chunk.callbacks) + 1 >= COMMANDS_MAX or self.bytes + body_bytes >= CHUNK_BYTES_MAX
+        ):
             self.full.append(chunk)
             self.open = None
             self.bytes = 0

@@ -2,7 +2,7 @@
 
 etcd serves once it has applied a proposal of its own. The equivalent here needs no write: the member is published in
 the log, and one linearizable read has succeeded. So a quorum was reached, and storage has applied everything that was
-committed before. The fact is kept on the node's board: a member that later loses its quorum or restarts a process
+committed before. The fact is kept on the node's scoreboard: a member that later loses its quorum or restarts a process
 continues to serve, as etcd does.
 """
 
@@ -15,7 +15,7 @@ from typing import Final
 
 from quorate.api.calls.ring import Ring
 from quorate.node import logs
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import NODE, Need
@@ -43,7 +43,7 @@ async def wait_joined(ring: Ring, timeout_s: float = inf) -> None:
         if not error or error == errors.CORRUPT:
             answered.set()
 
-    while not answered.is_set() and not board.has_joined():
+    while not answered.is_set() and not scoreboard.has_joined():
         now = ring.now()
         if now - began >= timeout_s:
             log.warn("serving clients without having joined the cluster (--wait-cluster-ready-timeout)")
@@ -57,4 +57,4 @@ async def wait_joined(ring: Ring, timeout_s: float = inf) -> None:
                 ring.add(ring.reads, Op.PERMISSION, bytes((Need.ADMIN,)), done, identity=NODE)  # reads no key
         with suppress(TimeoutError):
             await asyncio.wait_for(answered.wait(), START_CHECK_S if now - began < START_S else CHECK_S)
-    board.mark_joined()
+    scoreboard.mark_joined()

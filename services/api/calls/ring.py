@@ -141,12 +141,12 @@ class Ring:
         command = head + identity + body if identity else head + body
         chunk.commands.append(command)
         if expires_at is not None:
-            self._expire(chunk, len(chunk.dones), expires_at)
-        chunk.dones.append(done)
+            self._expire(chunk, len(chunk.callbacks), expires_at)
+        chunk.callbacks.append(done)
         chunk.left += 1
         lane.bytes += size
         lane.unsent_bytes += len(command)
-        if len(chunk.dones) >= messages.COMMANDS_MAX or lane.bytes >= messages.CHUNK_BYTES_MAX:
+        if len(chunk.callbacks) >= messages.COMMANDS_MAX or lane.bytes >= messages.CHUNK_BYTES_MAX:
             lane.full.append(chunk)
             lane.open = None
             lane.bytes = 0
@@ -168,7 +168,7 @@ class Ring:
             raise CallFailed(errors.TOO_MANY_REQUESTS)
         self._unanswered += 1
         waiting = self._begin(Kind.CLUSTER_CALL)
-        waiting.dones.append(done)
+        waiting.callbacks.append(done)
         waiting.left = 1
         command = messages.CLUSTER_CALL.pack(waiting.number, op) + body
         waiting.commands.append(command)
@@ -264,7 +264,7 @@ class Ring:
 
     def _expire(self, waiting: Waiting, position: int, expires_at: float) -> None:
         if expires_at < waiting.started_at + self._timeout_s:
-            waiting.sooner[position] = expires_at
+            waiting.deadlines[position] = expires_at
             if expires_at < waiting.earliest:
                 waiting.earliest = expires_at
             self._with_deadline[waiting.number] = waiting
@@ -419,10 +419,10 @@ class Ring:
         waiting = self._waiting.get(number)
         if waiting is None or incarnation != self._endpoint.incarnation:
             return
-        dones = waiting.dones
-        if waiting.left == len(results) == len(dones):
+        callbacks = waiting.callbacks
+        if waiting.left == len(results) == len(callbacks):
             self._forget(waiting)
-            for done, (error_id, answer) in zip(dones, results, strict=True):
+            for done, (error_id, answer) in zip(callbacks, results, strict=True):
                 assert done is not None, "nothing of the chunk was answered"
                 try:
                     if error_id:
@@ -475,7 +475,7 @@ class Ring:
         if waiting is None or not self._awaits(waiting, position):
             self._send_to_storage(Kind.DROP_RESULT, messages.RESULT_PART.pack(*place, 0))
             return
-        done = waiting.dones[position]
+        done = waiting.callbacks[position]
         assert done is not None, "it is awaited"
         assert waiting.parts is not None, "the first part precedes the size"
         if accepts_parts(done):
@@ -495,7 +495,7 @@ class Ring:
 
     def _awaits(self, waiting: Waiting, position: int) -> bool:
         """Whether a client still waits for this answer. A call that it has cancelled ends here."""
-        done = waiting.dones[position]
+        done = waiting.callbacks[position]
         if done is not None and not waiting.is_abandoned(done):
             return True
         if waiting.parts:
@@ -550,16 +550,16 @@ class Ring:
 
     def _pop_callback(self, waiting: Waiting, position: int) -> Done | None:
         """Remove and return the callback for this answer. None if it was called before."""
-        done = waiting.dones[position]
+        done = waiting.callbacks[position]
         if done is None:
             return None
-        waiting.dones[position] = None
+        waiting.callbacks[position] = None
         if waiting.left == 1:
             self._forget(waiting)
         else:
             waiting.left -= 1
             self._unanswered -= 1
-            waiting.sooner.pop(position, None)
+            waiting.deadlines.pop(position, None)
         return done
 
     def _forget(self, waiting: Waiting) -> None:
@@ -577,7 +577,7 @@ class Ring:
         """Complete all calls of this chunk with one error."""
         self._forget(waiting)
         self._drop_unsent(waiting)
-        for done in waiting.dones:
+        for done in waiting.callbacks:
             if done is not None:
                 answer_one(done, error.id, b"")
 
@@ -615,15 +615,15 @@ class Ring:
 
     def _expire_some(self, waiting: Waiting, now: float) -> None:
         error = errors.CONTEXT_DEADLINE_EXCEEDED
-        for position in [position for position, at in waiting.sooner.items() if at <= now]:
+        for position in [position for position, at in waiting.deadlines.items() if at <= now]:
             done = self._pop_callback(waiting, position)
-            waiting.sooner.pop(position, None)
+            waiting.deadlines.pop(position, None)
             if waiting.number not in self._waiting:
                 self._drop_unsent(waiting)  # an open chunk would accept further commands, which nothing could answer
             if done is not None:
                 answer_one(done, error.id, b"")
-        waiting.earliest = min(waiting.sooner.values(), default=float("inf"))
-        if not waiting.sooner:
+        waiting.earliest = min(waiting.deadlines.values(), default=float("inf"))
+        if not waiting.deadlines:
             self._with_deadline.pop(waiting.number, None)
 
     def _timeout_error(self, waiting: Waiting) -> EtcdError:

@@ -14,7 +14,7 @@ from quorate.api.calls.dispatch import NODE_CONTEXT, Calls
 from quorate.api.calls.node_view import Report
 from quorate.api.calls.protocols import Done, awaited
 from quorate.api.calls.ring import Ring
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.proto import rpc_pb2
 from quorate.wire.errors import CallFailed, Code
 from quorate.wire.identity import NODE
@@ -47,7 +47,7 @@ class ThisNode:
 
     def hangs(self) -> list[str]:
         """A sentence for each other process of the node that hangs."""
-        return [board.hang_message(program) for program in self._ring.hung]
+        return [scoreboard.hang_message(program) for program in self._ring.hung]
 
     async def status(self) -> rpc_pb2.StatusResponse:
         """Maintenance.Status of this member; raises CallFailed."""
@@ -100,12 +100,12 @@ class ThisNode:
         """
         ring = self._ring
         loop = asyncio.get_running_loop()
-        starts, absent = board.starts(), {*board.down(), *ring.hung}
+        starts, absent = scoreboard.starts(), {*scoreboard.down(), *ring.hung}
         texts: dict[str, asyncio.Future[str]] = {}  # by program
         numbers = []
         for channel in (ring.consensus, ring.storage, ring.watch, *self._other_workers.open):
             part, worker = channel.peer
-            if channel.opened and (program := board.program_of(part.name.lower(), worker)) not in absent:
+            if channel.opened and (program := scoreboard.program_of(part.name.lower(), worker)) not in absent:
                 numbers.append(number := next(self._numbers))
                 texts[program] = self._pending[number] = loop.create_future()
                 request = self._other_workers.request(number) if part is Part.API else _REQUEST_ID.pack(number)
@@ -115,7 +115,7 @@ class ThisNode:
             await asyncio.wait(texts.values(), timeout=STATISTICS_TIMEOUT_S)
         for number in numbers:
             self._pending.pop(number, None)
-        now = board.starts()
+        now = scoreboard.starts()
         return [
             Report(text.result(), program, starts.get(program, 0))
             for program, text in texts.items()
@@ -139,7 +139,7 @@ class ThisNode:
     async def _ask_consensus(self, op: ClusterOp, expires_at: float | None = None) -> bytes:
         """Fails at once while consensus hangs, so that a diagnosis arrives before the watchdog has ended the fault."""
         if "consensus" in self._ring.hung:
-            raise CallFailed.of(Code.UNAVAILABLE, board.hang_message("consensus"))
+            raise CallFailed.of(Code.UNAVAILABLE, scoreboard.hang_message("consensus"))
         return await self._call(lambda done: self._ring.call(op, b"", done, expires_at))
 
     async def _call(self, start: Callable[[Done], object]) -> bytes:

@@ -69,7 +69,7 @@ class Sampler:
         waited_s = self._ring.now() - chunk.started_at
         if chunk.kind == Kind.CLUSTER_CALL or waited_s < 0:  # negative: a request without a time limit, such as a hash
             return
-        sample, requests = self._open, len(chunk.dones)
+        sample, requests = self._open, len(chunk.callbacks)
         if chunk.kind == Kind.PROPOSE:
             sample.writes += requests
         else:

@@ -13,7 +13,7 @@ from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.api.v3rpc.permission import Permission
 from quorate.api.v3rpc.snapshot import Download
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.proto.rpc_pb2 import (
     AlarmRequest,
     DefragmentRequest,
@@ -93,7 +93,7 @@ class Maintenance:
         is_open = self._ring.storage.opened and not self._callers.state.enabled
         if "storage" in hung and not is_open and context.identity != NODE:
             # Only storage can check the permission.
-            done(EtcdError.of(errors.Code.UNAVAILABLE, board.hang_message("storage")), b"")
+            done(EtcdError.of(errors.Code.UNAVAILABLE, scoreboard.hang_message("storage")), b"")
             return
         shares: list[bytes] = []
         is_over = False
@@ -136,7 +136,9 @@ class Maintenance:
             status.MergeFromString(share)
             status.raftAppliedIndex = max(status.raftAppliedIndex, applied_index)  # consensus learns it later
         status.raftIndex = max(status.raftIndex, status.raftAppliedIndex)  # consensus may have answered first
-        status.errors.extend(map(board.hang_message, self._ring.hung))
-        status.errors.extend(board.down_message(each) for each in board.down() if each not in board.OPTIONAL)
+        status.errors.extend(map(scoreboard.hang_message, self._ring.hung))
+        status.errors.extend(
+            scoreboard.down_message(each) for each in scoreboard.down() if each not in scoreboard.OPTIONAL
+        )
         status.downgradeInfo.SetInParent()  # always sent since etcd 3.6; Go clients read its fields
         return status.SerializeToString()

@@ -14,7 +14,7 @@ from quorate.backup.archive import Archive, Verdict
 from quorate.backup.jobs import in_background
 from quorate.backup.shipping.shipper import Refused, Shipper
 from quorate.node import logs
-from quorate.node.launcher.succession import python
+from quorate.node.launcher.exec_chain import python
 from quorate.node.settings.config import Config
 from quorate.wire import system
 

@@ -57,7 +57,7 @@ class Disk(NamedTuple):
     is_new: bool  # this process created the log
     is_recovering: bool  # the log replaces a damaged one
     origin: Origin = Origin(False, False, False)
-    delivered: MutableSequence[int] | None = None  # `board.delivered`, which outlives this process
+    delivered: MutableSequence[int] | None = None  # `scoreboard.delivered`, which outlives this process
 
 
 class StorageStream:

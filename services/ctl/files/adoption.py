@@ -19,7 +19,7 @@ from quorate.backup.restore.directory import RestoreOptions, restore
 from quorate.consensus.members.membership import Member, Membership, Meta
 from quorate.consensus.start.new_cluster import FIRST_TERM
 from quorate.node import logs
-from quorate.node.launcher import etcd_data, succession
+from quorate.node.launcher import etcd_data, exec_chain
 from quorate.node.places import ADOPTION, ETCDS_MEMBER
 from quorate.node.process.default_signals import end_on_signals
 from quorate.node.process.lifecycle import OperatorError
@@ -55,7 +55,7 @@ def main() -> None:
     except (click.ClickException, OperatorError, DamagedDatabase, BboltError, sqlite3.DatabaseError, OSError) as error:
         sys.exit(f"quorate: cannot take over {config.data_dir} (--data-dir), which etcdutl restored: {error}")
     logs.named().info("took over a directory that etcdutl restored", original=str(original))
-    succession.exec_launcher(sys.argv[2:])
+    exec_chain.exec_launcher(sys.argv[2:])
 
 
 if __name__ == "__main__":

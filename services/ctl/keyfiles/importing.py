@@ -109,7 +109,7 @@ def _read(name: str) -> KeyFile:
 async def _write(keys: Keys, plan: Plan, has_user: bool) -> None:
     """Write all changes. A Failure says how far the import came."""
     batches = list(changes.batches(plan.changes, keys.writes_max))
-    await changes.rehearse(keys, batches, has_user)
+    await changes.dry_run(keys, batches, has_user)
     if len(batches) > 1:  # a signal ends the command without a word
         print(f"Writing in {len(batches)} transactions. The state before is revision {plan.revision}.", file=sys.stderr)
     try:

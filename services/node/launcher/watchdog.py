@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.node import logs
-from quorate.node.process.board import OPTIONAL, PROGRAMS, Board
+from quorate.node.process.scoreboard import OPTIONAL, PROGRAMS, Scoreboard
 
 CHECK_S: Final = 0.9  # least time between two checks; an idle supervisor wakes once a second
 STEP_S_MAX: Final = 1.5  # counted between two checks; a longer time means that supervisor did not run
@@ -84,12 +84,16 @@ def kill(pid: int) -> None:
 
 
 class Watchdog:
-    """Marks hanging services on the board, and kills those that stand still. Supervisor then starts them again."""
+    """Marks hanging services on the scoreboard, and kills those that stand still. Supervisor then starts them again."""
 
     def __init__(
-        self, board: Board, now: float, examine: Callable[[int], Activity] = examine, kill: Callable[[int], None] = kill
+        self,
+        scoreboard: Scoreboard,
+        now: float,
+        examine: Callable[[int], Activity] = examine,
+        kill: Callable[[int], None] = kill,
     ) -> None:
-        self._board = board
+        self._scoreboard = scoreboard
         self._examine = examine
         self._kill = kill
         self._checked_at = now
@@ -109,21 +113,21 @@ class Watchdog:
             watched = self._watched.get(program)
             if watched is None or watched.pid != pid:
                 watched = self._watched[program] = Watched(pid)
-                self._board.consume_beat(slot)  # possibly the last one of its predecessor
+                self._scoreboard.consume_beat(slot)  # possibly the last one of its predecessor
             elif pid:
                 self._measure(watched, slot, step_s)
                 self._judge(watched, program)
-            self._board.mark(slot, is_hung=watched.is_hung and program not in OPTIONAL)
+            self._scoreboard.mark(slot, is_hung=watched.is_hung and program not in OPTIONAL)
 
     def _measure(self, watched: Watched, slot: int, step_s: float) -> None:
-        if self._board.consume_beat(slot):
+        if self._scoreboard.consume_beat(slot):
             watched.has_beaten, watched.silent_s, watched.still_s = True, 0.0, 0.0
             return
         watched.silent_s += step_s
         if watched.silent_s < EXAMINE_S:
             return
         activity = self._examine(watched.pid)
-        is_service = self._board.pids[slot] == watched.pid  # not a wrapper, which sleeps while its child works
+        is_service = self._scoreboard.pids[slot] == watched.pid  # not a wrapper, which sleeps while its child works
         is_idle = activity.is_stopped or (is_service and not activity.is_working)
         watched.still_s = watched.still_s + step_s if is_idle and activity.progress == watched.progress else 0.0
         watched.progress = activity.progress

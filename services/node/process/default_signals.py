@@ -15,7 +15,7 @@ def end_on_signals() -> None:
 
 
 def accept_signals() -> None:
-    """Deliver the stop signals, also those that `launcher/succession.py` or the image has blocked."""
+    """Deliver the stop signals, also those that `launcher/exec_chain.py` or the image has blocked."""
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
 
 

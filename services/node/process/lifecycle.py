@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorate.node import logs
 from quorate.node.places import FATAL_FILE, SUPERVISOR_PID_VARIABLE, WORKER_VARIABLE
-from quorate.node.process import board, init_system, memory, profiler
+from quorate.node.process import init_system, memory, profiler, scoreboard
 from quorate.node.settings import config as configuration
 from quorate.node.settings.config import Config
 
@@ -54,7 +54,7 @@ class StartAgain(Exception):
 def run(service: str, main: Main) -> None:
     """Run as the process `service`: prepare, run `main` (a function or coroutine function), exit. Never returns."""
     _end_with_parent()
-    board.attach(service, worker_number())
+    scoreboard.attach(service, worker_number())
     config = configuration.load()
     logs.start(config, service)
     memory.prepare()
@@ -166,7 +166,7 @@ def _run_loop(program: Coroutine[None, None, None]) -> None:
     import uvloop
 
     def beat() -> None:
-        board.beat()
+        scoreboard.beat()
         asyncio.get_running_loop().call_later(BEAT_S, beat)
 
     async def beating() -> None:

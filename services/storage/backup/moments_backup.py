@@ -51,7 +51,7 @@ def time_of(value: bytes) -> int:
 
 def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Write the content of the bucket to a database without moments. struct.error if it is none of ours."""
-    with schema.raised(path) as connection:
+    with schema.upgraded(path) as connection:
         for key, packed in content:
             (revision,) = _REVISION.unpack(key)
             unix_s, cause = _MOMENT.unpack_from(packed)

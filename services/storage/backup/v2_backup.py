@@ -51,7 +51,7 @@ def items(connection: sqlite3.Connection) -> Iterator[tuple[bytes, bytes]]:
 
 def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
     """Write the content of the bucket to a database without v2 keys. struct.error if it is none of ours."""
-    with schema.raised(path) as connection:
+    with schema.upgraded(path) as connection:
         for key, packed in content:
             (number,) = _NUMBER.unpack(key)
             if number == ROOT:

@@ -220,7 +220,7 @@ def _damage_reported(path: Path) -> Iterator[None]:
 
 
 @contextmanager
-def raised(path: Path) -> Iterator[sqlite3.Connection]:
+def upgraded(path: Path) -> Iterator[sqlite3.Connection]:
     """A transaction on a closed database, which first gets the tables of the newest format."""
     with closing(open_writer(path)) as connection:
         connection.execute("BEGIN IMMEDIATE")

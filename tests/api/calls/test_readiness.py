@@ -9,15 +9,15 @@ from hpack import Encoder
 from harness.deadlines import until
 from harness.fakes.ring import LEADER
 from quorate.api.calls import readiness
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.proto import frames
 from quorate.wire import errors
 from tests.api.worker import run, worker
 
 
 @pytest.fixture(autouse=True)
-def own_board(monkeypatch):
-    monkeypatch.setattr(board, "_board", board.Board())
+def own_scoreboard(monkeypatch):
+    monkeypatch.setattr(scoreboard, "_scoreboard", scoreboard.Scoreboard())
 
 
 @pytest.mark.parametrize(
@@ -41,11 +41,11 @@ def test_a_member_has_joined_when_it_is_published_and_reads(role, is_silent, ref
             waiting = asyncio.ensure_future(readiness.wait_joined(w.ring))
             if not joins:
                 await asyncio.wait([waiting], timeout=0.2)
-                assert (False, False) == (waiting.done(), board.has_joined())
+                assert (False, False) == (waiting.done(), scoreboard.has_joined())
                 w.fake.is_silent, w.fake.refuse = False, None
                 w.fake.say_role(LEADER)
             await waiting
-            assert board.has_joined()
+            assert scoreboard.has_joined()
 
     run(scenario)
 

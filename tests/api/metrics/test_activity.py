@@ -28,7 +28,7 @@ class Worker:
 
     def finish(self, kind: Kind, requests: int, waited_s: float) -> None:
         chunk = Waiting(kind, 1, 100.0 - waited_s)
-        chunk.dones = [None] * requests
+        chunk.callbacks = [None] * requests
         self.ring.on_finished(chunk)
 
     def close(self, ends_at: int) -> None:

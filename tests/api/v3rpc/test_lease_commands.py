@@ -36,12 +36,12 @@ def test_root_and_callers_without_a_name_send_one_command(identity: bytes) -> No
     ],
 )
 def test_the_second_answer_counts_only_if_the_lease_has_keys(answers, expected, order) -> None:
-    dones, told = [], []
+    callbacks, told = [], []
     lane = SimpleNamespace(keep_with_next=lambda _size: None)
-    ring = SimpleNamespace(writes=lane, add=lambda _lane, _op, _body, done, *_: dones.append(done))
+    ring = SimpleNamespace(writes=lane, add=lambda _lane, _op, _body, done, *_: callbacks.append(done))
     lease_commands.order(ring, Op.LEASE_REVOKE, b"", lambda *answer: told.append(answer), None, ALICE)
     for position in order:
-        dones[position](*answers[position])
+        callbacks[position](*answers[position])
     assert [expected] == told
 
 

@@ -228,11 +228,11 @@ def test_a_missing_permission_for_the_last_key_changes_nothing(ctl, client):
 
 
 def test_an_import_stops_at_a_concurrent_change_and_can_be_completed(ctl, client, monkeypatch):
-    async def rehearse(*_):
+    async def dry_run(*_):
         client.put("c", "concurrent")
 
     with monkeypatch.context() as patch:
-        patch.setattr(changes, "rehearse", rehearse)
+        patch.setattr(changes, "dry_run", dry_run)
         printed = ctl("import", "-", "--max-txn-ops", "2", stdin="a: 1\nb: 2\nc: 3", status=1)
     assert "somebody else changed c during the import\n2 of 3 changes were made" in printed
     assert b"concurrent" == client.value("c")

@@ -16,10 +16,10 @@ import pytest
 from harness.deadlines import wait_until
 from quorate.node.launcher import watchdog
 from quorate.node.launcher.watchdog import Activity, Watchdog
-from quorate.node.process import board
-from quorate.node.process.board import Board
+from quorate.node.process import scoreboard
+from quorate.node.process.scoreboard import Scoreboard
 
-SLOT = board.PROGRAMS.index("storage")
+SLOT = scoreboard.PROGRAMS.index("storage")
 LONG_S = 120
 
 DEADLOCK = "lock = threading.Lock(); lock.acquire(); print(); lock.acquire()"
@@ -37,16 +37,16 @@ WORKING = {
 
 
 class Node:
-    """A board and a watchdog with one service."""
+    """A scoreboard and a watchdog with one service."""
 
     def __init__(self, pid: int, examine=watchdog.examine) -> None:
-        self.board, self.pid, self.now, self.killed = Board(), pid, 0.0, []
-        self.board.pids[SLOT] = pid
-        self.watchdog = Watchdog(self.board, self.now, examine, self.killed.append)
+        self.scoreboard, self.pid, self.now, self.killed = Scoreboard(), pid, 0.0, []
+        self.scoreboard.pids[SLOT] = pid
+        self.watchdog = Watchdog(self.scoreboard, self.now, examine, self.killed.append)
         self.pass_time(1)
 
     def beat(self) -> None:
-        self.board.page[SLOT] = board._BEATING
+        self.scoreboard.page[SLOT] = scoreboard._BEATING
         self.pass_time(1)
 
     def pass_time(self, checks: float, step_s: float = 1.0) -> None:
@@ -56,7 +56,7 @@ class Node:
 
     @property
     def is_reported(self) -> bool:
-        return self.board.page[SLOT] == board._HUNG
+        return self.scoreboard.page[SLOT] == scoreboard._HUNG
 
 
 @contextmanager
@@ -147,7 +147,7 @@ def test_the_pause_of_a_whole_node_does_not_count() -> None:
 
 def test_a_wrapper_that_waits_for_the_service_is_not_killed() -> None:
     node = Node(7, standing)
-    node.board.pids[SLOT] = 8
+    node.scoreboard.pids[SLOT] = 8
     node.pass_time(LONG_S)
     assert not node.killed
 

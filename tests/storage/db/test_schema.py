@@ -23,7 +23,7 @@ def test_the_text_of_the_schema_is_that_of_the_releases(tmp_path):
 
     with closing(schema.open_writer(tmp_path / "db")) as connection:
         assert checksum(connection) == 2987778580
-    with schema.raised(tmp_path / "db") as connection:
+    with schema.upgraded(tmp_path / "db") as connection:
         assert checksum(connection) == 583014040
 
 

@@ -21,7 +21,7 @@ from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
 from quorate.api.metrics import activity
 from quorate.doctor import samples
-from quorate.node.process import board
+from quorate.node.process import scoreboard
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -220,7 +220,7 @@ def has_leader(store: Store) -> bool:
 
 def _lacks_storage() -> bool:
     """Only storage can check a permission."""
-    return "storage" in (*board.hung(), *board.down())
+    return "storage" in (*scoreboard.hung(), *scoreboard.down())
 
 
 async def _state(store: Store) -> tuple[Basis, bool]:

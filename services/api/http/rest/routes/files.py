@@ -141,7 +141,7 @@ async def import_keys(
                 changes.check_newer(plan, "%s")
             await _check_preview(keys, plan, previewed)
             batches = list(changes.batches(plan.changes, keys.writes_max))
-            await changes.rehearse(keys, batches, has_user=True)
+            await changes.dry_run(keys, batches, has_user=True)
             # An import that has begun is finished, even if its client disconnects.
             await asyncio.shield(_write(keys, plan, batches))
         except BadFile as fault:

@@ -5,8 +5,8 @@ the restart of a service, and needs neither a disk nor a socket. Each fact is on
 no lock.
 
 A service calls `beat` from its main loop at least once a second. `launcher/watchdog.py` judges those that do not. In a
-process without a board, such as a test or a service under the supervisor of an older release, the functions here do
-nothing.
+process without a scoreboard, such as a test or a service under the supervisor of an older release, the functions here
+do nothing.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _STARTS_AT: Final = 1024  # a word for each slot: the number of processes that h
 _TIMES_AT: Final = 2048  # RESTARTS_KEPT words for each slot: the monotonic seconds of its last starts
 
 
-class Board:
+class Scoreboard:
     """The shared page."""
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -76,7 +76,7 @@ def create() -> int | None:
     return None
 
 
-_board = Board()
+_scoreboard = Scoreboard()
 _slot = 0
 
 
@@ -87,26 +87,26 @@ def program_of(service: str, worker: int) -> str:
 
 def attach(service: str, worker: int) -> None:
     """Use the node's page in this process, as the given service."""
-    global _board, _slot
+    global _scoreboard, _slot
     program = program_of(service, worker)
     descriptor = os.environ.get(BOARD_VARIABLE, "")
     with suppress(OSError):  # a wrapper in another supervisord.conf may have closed the descriptor
         if program in PROGRAMS and descriptor and NAME in os.readlink(f"/proc/self/fd/{descriptor}"):  # noqa: PTH115 - no path
-            _board, _slot = Board(int(descriptor)), PROGRAMS.index(program)
-            _board.pids[_slot] = os.getpid()
-            _board.times[_time_at(_slot, _board.starts[_slot])] = int(system.clock.monotonic())
-            _board.starts[_slot] += 1
+            _scoreboard, _slot = Scoreboard(int(descriptor)), PROGRAMS.index(program)
+            _scoreboard.pids[_slot] = os.getpid()
+            _scoreboard.times[_time_at(_slot, _scoreboard.starts[_slot])] = int(system.clock.monotonic())
+            _scoreboard.starts[_slot] += 1
             os.close(int(descriptor))
 
 
 def beat() -> None:
     """Show that the main loop of this process runs. Cheap enough for each turn."""
-    _board.page[_slot] = _BEATING
+    _scoreboard.page[_slot] = _BEATING
 
 
 def hung() -> tuple[str, ...]:
     """The programs of this node that hang."""
-    states = _board.page[: len(PROGRAMS)]
+    states = _scoreboard.page[: len(PROGRAMS)]
     if _HUNG not in states:
         return ()
     return tuple(program for slot, program in enumerate(PROGRAMS) if states[slot] == _HUNG and slot != _slot)
@@ -114,7 +114,7 @@ def hung() -> tuple[str, ...]:
 
 def starts() -> dict[str, int]:
     """How often each program was started in this node."""
-    return {program: _board.starts[slot] for slot, program in enumerate(PROGRAMS) if _board.starts[slot]}
+    return {program: _scoreboard.starts[slot] for slot, program in enumerate(PROGRAMS) if _scoreboard.starts[slot]}
 
 
 def restarts() -> dict[str, list[int]]:
@@ -122,7 +122,7 @@ def restarts() -> dict[str, list[int]]:
     now, found = int(system.clock.monotonic()), {}
     for program, count in starts().items():
         if numbers := range(count - 1, 0, -1)[:RESTARTS_KEPT]:
-            found[program] = [now - _board.times[_time_at(PROGRAMS.index(program), number)] for number in numbers]
+            found[program] = [now - _scoreboard.times[_time_at(PROGRAMS.index(program), number)] for number in numbers]
     return found
 
 
@@ -132,7 +132,11 @@ def _time_at(slot: int, start: int) -> int:
 
 def down() -> list[str]:
     """The programs whose last process has ended."""
-    return [program for slot, program in enumerate(PROGRAMS) if _board.pids[slot] and _has_ended(_board.pids[slot])]
+    return [
+        program
+        for slot, program in enumerate(PROGRAMS)
+        if _scoreboard.pids[slot] and _has_ended(_scoreboard.pids[slot])
+    ]
 
 
 def _has_ended(pid: int) -> bool:
@@ -155,13 +159,13 @@ def hang_message(program: str) -> str:
 
 def delivered() -> MutableSequence[int]:
     """One number: the newest log index that any consensus process of this node has sent to storage."""
-    return cast("MutableSequence[int]", memoryview(_board.page)[_DELIVERED_AT : _DELIVERED_AT + 8].cast("Q"))
+    return cast("MutableSequence[int]", memoryview(_scoreboard.page)[_DELIVERED_AT : _DELIVERED_AT + 8].cast("Q"))
 
 
 def has_joined() -> bool:
     """Whether the member has joined its cluster since the node started."""
-    return bool(_board.page[_JOINED_AT])
+    return bool(_scoreboard.page[_JOINED_AT])
 
 
 def mark_joined() -> None:
-    _board.page[_JOINED_AT] = 1
+    _scoreboard.page[_JOINED_AT] = 1
