@@ -1,5 +1,6 @@
 """Flow control: windows in both directions, fairness between streams, and a client that never reads."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -158,14 +159,12 @@ def test_a_client_that_never_reads_costs_no_more_than_its_answer() -> None:
     assert client.server.streams.queued_bytes == 0
 
 
-def test_client_that_overruns_the_stream_window_is_reset() -> None:
-    client = RawClient(Limits(stream_window_bytes=70_000))
+@pytest.mark.parametrize(("size", "resets"), [(10_000, []), (10_001, [(1, frames.FLOW_CONTROL_ERROR)])])
+def test_client_that_overruns_the_stream_window_is_reset(size: int, resets: list) -> None:
+    client = RawClient(Limits(stream_window_bytes=10_000))
     client.give(client.headers(1, request_headers()))
-    client.give(frame(frames.DATA, 0, 1, message(b"x" * 1_000_000)[:16_000]))
-    for _ in range(2):
-        client.give(frame(frames.DATA, 0, 1, b"x" * 16_000))
-    assert client.resets() == []
-    client.give(b"".join(frame(frames.DATA, 0, 1, b"x" * 16_000) for _ in range(5)))
+    client.give(frame(frames.DATA, 0, 1, message(b"x" * 1_000_000)[:size]))
+    assert resets == client.resets()
     assert not client.server.closed
 
 
