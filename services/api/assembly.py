@@ -20,7 +20,7 @@ from quorate.api.calls.ring import Ring
 from quorate.api.calls.stamps import Stamper
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.api.calls.watches import Watches
-from quorate.api.clients.desk import Desk, Fields
+from quorate.api.clients.control import ClientControl, Fields
 from quorate.api.concurrency.election import Election
 from quorate.api.concurrency.lock import Lock
 from quorate.api.concurrency.recipes import Recipes
@@ -46,7 +46,7 @@ from quorate.api.v3rpc.quota import Quota
 from quorate.api.v3rpc.watch import Watch
 from quorate.node import logs
 from quorate.node.places import ALLOWANCES_FILE, CALLS_SOCKET, LEDGER_FILE
-from quorate.node.process import board, lifecycle
+from quorate.node.process import lifecycle, scoreboard
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from quorate.node.settings.features import feature_states
@@ -179,7 +179,9 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
         viewer = checkup.Viewer(True, may_manage, calls.callers.state.enabled, bool(is_open))
         return await checkup.examine(this_node, config, await checkup.basis(this_node), viewer)
 
-    desk = Desk(ring, calls, this_node, server.clients, lifecycle.worker_number(), config.api_workers, examine)
+    control = ClientControl(
+        ring, calls, this_node, server.clients, lifecycle.worker_number(), config.api_workers, examine
+    )
     Sampler(ring, lifecycle.worker_number())
     if config.enable_v2 and lifecycle.worker_number() == 0:
         warn_of_v2(ring, calls)
@@ -208,7 +210,7 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
             config.run_path,
             config=config,
             v2_is_open=v2_is_open if config.enable_v2 else None,
-            desk=desk,
+            control=control,
         )
         return make_pages(services, config.enable_grpc_gateway, with_profiles=config.enable_pprof)
 
@@ -251,15 +253,15 @@ def names_of(config: Config) -> list[str]:
 def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) -> Callable[[], Awaitable[str]]:
     """Create the source of the page /metrics. The metrics library is loaded at the first scrape."""
     ledger: Ledger | None = None
-    program = board.program_of("api", lifecycle.worker_number())
+    program = scoreboard.program_of("api", lifecycle.worker_number())
 
     async def scrape() -> str:
         from quorate.api.metrics import page
 
         nonlocal ledger
         others = await node.reports()
-        starts = board.starts()
-        if starts and ledger is None:  # without a board, restarts are not noticed
+        starts = scoreboard.starts()
+        if starts and ledger is None:  # without a scoreboard, restarts are not noticed
             ledger = page.Ledger(config.run_path / LEDGER_FILE)
         own = Report(metrics().text(), program, starts.get(program, 0))
         text = page.merge([own, *others], ledger) + page.restarts(starts)
