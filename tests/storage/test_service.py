@@ -152,7 +152,7 @@ class LargeList:
     def __init__(self, ring: Ring, monkeypatch: pytest.MonkeyPatch, is_paced: bool = False, limit: int = 0) -> None:
         """Without `is_paced`, the worker is of a release that makes no room."""
         ring.endpoint.channels[Address(Part.API)].knows_result_room = is_paced
-        monkeypatch.setattr(scans, "SUM_RECORDS", 20)
+        monkeypatch.setattr(scans, "SUM_RECORDS", 200)
         for module in (flows, scans):
             monkeypatch.setattr(module, "STRETCH_BYTES", 100_000)
             monkeypatch.setattr(module, "PART_BYTES", 20_000)

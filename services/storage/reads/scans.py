@@ -28,8 +28,7 @@ from quorate.wire.messages import MAIN_SHIFT
 SLICE_KEYS: Final = 2000  # half a millisecond of the main thread
 FETCH_RECORDS: Final = 1000  # records in one statement of a reader, at most
 FETCH_RECORDS_FIRST: Final = 16  # in its first one, while the size of a record is unknown
-SUM_RECORDS: Final = 10_000  # whose sizes one statement sums
-SUM_STATEMENTS: Final = 10  # in one stretch, which then takes about as long as others
+SUM_RECORDS: Final = 5_000  # whose sizes one step sums: with a page for each, about the work of a stretch
 
 Body = bytes | list[bytes] | Flow  # a large answer consists of parts, which are joined only when it is sent
 
@@ -192,12 +191,9 @@ class Scan:
         """Sum the sizes of the next records. True once `_total_bytes` is the size of the whole answer."""
         if self._unsummed is None:
             self._unsummed, self._total_bytes = self._read_records, flow.size + len(self._ending)
-        for _ in range(SUM_STATEMENTS):
-            self._total_bytes += blob_bytes(connection, self._records[self._unsummed : self._unsummed + SUM_RECORDS])
-            self._unsummed += SUM_RECORDS
-            if self._unsummed >= len(self._records):
-                return True
-        return False
+        self._total_bytes += blob_bytes(connection, self._records[self._unsummed : self._unsummed + SUM_RECORDS])
+        self._unsummed += SUM_RECORDS
+        return self._unsummed >= len(self._records)
 
     def _walked(self, connection: sqlite3.Connection) -> list[int]:
         """The collected records as they were at the revision of the request."""
