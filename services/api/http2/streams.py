@@ -68,6 +68,11 @@ class Streams:
         stream = self.open.get(stream_id)
         return stream.queued_bytes if isinstance(stream, Stream) else 0
 
+    def has_window(self, stream_id: int) -> bool:
+        """Whether the client accepts further octets on this stream."""
+        stream = self.open.get(stream_id)
+        return isinstance(stream, Stream) and stream.send_window > 0
+
     def forget(self, stream_id: int) -> None:
         """Remove a stream that has ended."""
         stream = self.open.pop(stream_id, None)

@@ -53,8 +53,9 @@ class LongAnswer:
 
     @property
     def queued_bytes(self) -> int:
-        transport = self._clogged()
-        return self._engine.streams.queued_bytes_of(self._stream_id) + (_unread_bytes(transport) if transport else 0)
+        streams = self._engine.streams
+        transport = self._clogged() if streams.has_window(self._stream_id) else None  # else it reads other streams
+        return streams.queued_bytes_of(self._stream_id) + (_unread_bytes(transport) if transport else 0)
 
     def release(self) -> None:
         """Free the share now. A client that reads slowly must not keep other calls waiting."""

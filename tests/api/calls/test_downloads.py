@@ -258,8 +258,8 @@ def test_a_caller_that_needs_the_whole_answer_has_room_for_all_of_it(is_compacte
     run(scenario)
 
 
-@pytest.mark.parametrize("is_reading", [True, False])
-def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_reading: bool, monkeypatch) -> None:
+@pytest.mark.parametrize(("is_reading", "window"), list(itertools.product((True, False), (0, 1))))
+def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_reading, window, monkeypatch) -> None:
     unread = itertools.count(1 << 22, -is_reading)
     monkeypatch.setattr(long_answers, "_unread_bytes", lambda _transport: next(unread))
 
@@ -268,10 +268,11 @@ def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_reading:
             await one.stall()
             (connection,) = one.door.server.connections
             connection.pause_writing()
+            connection.engine.streams.open[1].send_window = window
             download = one.download
             for minutes in range(3):
                 download.check(one.door.ring.now() + minutes * (downloads.STALL_S_MAX + 1), 30)
-            assert is_reading == (download.sink is not None)
+            assert bool(is_reading and window) == (download.sink is not None)
 
     run(scenario)
 
