@@ -156,6 +156,12 @@ def test_a_new_value_does_not_replace_the_password_of_a_cluster(tmp_path):
     assert "q-quorate-auth" in upgraded(tmp_path / "same", kept, "--set=auth.rbac.rootPassword=one")
     with pytest.raises(AssertionError, match="changes no password"):
         upgraded(tmp_path / "new", kept, "--set=auth.rbac.rootPassword=two")
+    with pytest.raises(AssertionError, match="has no key other"):
+        upgraded(tmp_path / "key", kept, "--set=auth.rbac.existingSecretPasswordKey=other")
+
+
+def test_further_names_may_be_null():
+    assert secrets_of(rendered(f"--set={TLS},auth.client.extraDnsNames=null"))
 
 
 def test_new_names_are_rejected_without_the_key_of_the_ca(tmp_path):
@@ -190,6 +196,7 @@ def test_texts_of_the_user_stay_texts():
     [
         ("replicas=5", "replicas"),
         ("replicaCount=10", "replicaCount"),
+        (f"{TLS},auth.client.extraDnsNames={{10.0.0.1}}", "extraDnsNames"),
         ("image.digest=0a0a", "digest"),
         ("backup.restoreAt=10m", "restoreAt"),
         ("auth.rbac.rootPassword=x", "set auth.rbac.create=true"),

@@ -26,7 +26,7 @@ auth:
     secureTransport: false
     enableAuthentication: false  # require client certificates
     existingSecret: ""
-    extraDnsNames: []
+    extraDnsNames: []  # names, no IP addresses
   peer:
     secureTransport: false  # cannot be changed after the installation
     existingSecret: ""

@@ -80,7 +80,7 @@ labels: {{- include "quorate.labels" (list $ (last .)) | nindent 2 }}
 {{- $short := include "quorate.fullname" $ -}}
 {{- $long := printf "%s.%s" $short $.Release.Namespace -}}
 {{- $service := list $short $long (printf "%s.svc" $long) (printf "%s.svc.%s" $long $.Values.clusterDomain) -}}
-{{- $names = concat $names $service (list "localhost") $.Values.auth.client.extraDnsNames -}}
+{{- $names = concat $names $service (list "localhost") ($.Values.auth.client.extraDnsNames | default list) -}}
 {{- end -}}
 {{- toJson $names -}}
 {{- end -}}
