@@ -62,5 +62,5 @@ def test_a_confirmation_expires_with_a_restore_and_a_new_one_reaches_behind_that
 
 @pytest.mark.usefixtures("past")
 def test_a_missing_time_is_explained_before_a_confirmation_is_asked(world):
-    with pytest.raises(Unreachable):
+    with pytest.raises(Unreachable, match="give --restore-at within"):
         chosen(world, "2020-01-01T00:00:00Z")

@@ -14,6 +14,7 @@ from quorate.backup.restore.replay import Reached, Undated
 from quorate.node.places import RESTORED_FROM
 from quorate.node.process.lifecycle import OperatorError
 
+POINT_FLAGS: Final = "--at or --revision"
 FAULTS_SHOWN: Final = 5
 
 
@@ -112,7 +113,7 @@ def why_not(point: Point, histories: list[History], piece: str = "") -> str:
         reason = f"the backup does not have revision {point.revision}"
     else:
         reason = "the newest state cannot be restored"
-    return "\n".join([f"{reason}; give --at or --revision within a period below", *obstacles[-FAULTS_SHOWN:]])
+    return "\n".join([f"{reason}; give {POINT_FLAGS} within a period below", *obstacles[-FAULTS_SHOWN:]])
 
 
 def _unreachable(reason: str, histories: list[History]) -> Unreachable:

@@ -14,7 +14,7 @@ from quorate.backup.archive import Archive, BadFile
 from quorate.backup.catalog import History, Point, time_text
 from quorate.backup.relatives import Relative
 from quorate.backup.restore import directory
-from quorate.backup.restore.choice import Restoration
+from quorate.backup.restore.choice import POINT_FLAGS, Restoration, Unreachable
 from quorate.backup.restore.replay import Mismatch
 from quorate.backup.targets import sentence
 from quorate.consensus.start import new_cluster
@@ -133,7 +133,10 @@ def choose(archive: Archive, config: Config, piece: str) -> Restoration:
         assert point.time_ms is not None
         raise OperatorError(f"{' and '.join(having)} both have {time_text(point.time_ms)}: {restoring.BY_HAND}")
     restoration = Restoration(archive, point, having[0] if len(having) == 1 else newest)
-    restoration.choose()  # explains a time that is missing
+    try:
+        restoration.choose()
+    except Unreachable as error:
+        raise Unreachable(str(error).replace(POINT_FLAGS, "--restore-at").replace(", or --revision", "")) from None
     if given != (code := hashlib.sha256(piece.encode()).hexdigest()[:CODE_DIGITS]):
         raise OperatorError(
             f"--restore-at {config.restore_at} is not confirmed for the present backup: drop it to get the newest "
