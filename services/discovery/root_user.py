@@ -39,15 +39,15 @@ class Login:
     def __init__(self, config: Config) -> None:
         self.config = config  # for `joining.connect`; it holds the last accepted password
         self._given = config
-        self._faults = Reasons(log, f"after a restart, this member can neither join nor leave: {CURE}")
+        self._faults = Reasons(log, f"with this password file, the member can neither join nor leave: {CURE}")
 
-    async def refresh(self, endpoints: Sequence[str]) -> None:
+    async def refresh(self, endpoints: Sequence[str], also_unchanged: bool = False) -> None:
         """Try a changed file at these client URLs, and log a bad one. Raises EtcdError if there is no verdict."""
         if not self._given.root_password_file or self._given.discovery_user:
             return
         try:
             offered = replace(self._given, discovery_user=ROOT, discovery_password=joining.root_password(self._given))
-            if offered != self.config:
+            if also_unchanged or offered != self.config:
                 async with joining.connect(offered, endpoints) as connection:
                     await connection.sign_in(connection.deadline(None))
                 self.config = offered
@@ -55,6 +55,11 @@ class Login:
             if isinstance(error, EtcdError) and error.text not in REFUSED:
                 raise
             self._faults.note(str(error))
+
+
+def with_cure(error: Exception) -> str:
+    """The text of an error, with the cure if it is a refused login."""
+    return f"{error}: {CURE}" if isinstance(error, EtcdError) and error.text in REFUSED else str(error)
 
 
 async def require_auth(config: Config) -> None:

@@ -1,8 +1,8 @@
 """PROGRAM beside the services, with `--roster` or `--root-password-file`: does an operator's work on a running member.
 
-It turns authentication on, reports that the member is *settled*, checks a changed password file, and removes surplus
-members. Supervisor stops it first. It then reads the size once more, and delays the stop of a surplus member until that
-has left. Kubernetes stops such a pod at the moment at which the size is lowered.
+It turns authentication on, reports that the member is *settled*, checks the password file, removes surplus members,
+and ends a node that runs on a left-over volume. Supervisor stops it first. It then reads the size once more, and delays
+the stop of a surplus member until that has left. Kubernetes stops such a pod as soon as the size is lowered.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ log = logs.named("steward")
 
 POLL_S: Final = 3.0
 RETRY_S: Final = 0.5
-PASSWORD_S: Final = 15.0  # between two checks of the file; each refused login costs a bcrypt
+PASSWORD_S: Final = 60.0  # between two logins with the file; each is an entry in the log
 SIZE_S_MAX: Final = 10.0  # at a stop, for a size that cannot be read
 LEAVING_S_MAX: Final = 90.0  # at a stop; a staying member may be restarting. supervisord.conf allows 100
 FAILURES: Final = (EtcdError, DiscoveryFailed, size.UnknownSize, OSError)
@@ -70,22 +70,27 @@ def _has_company(config: Config, leaving: Leaving) -> bool:
 
 
 async def follow_password(config: Config, login: Login) -> None:
-    """Check each change of the password file, so that a wrong one is logged before it is needed."""
+    """Try the password file regularly, so that a change on one side alone is logged before the login is needed."""
     while config.root_password_file:
         await asyncio.sleep(PASSWORD_S)
         with suppress(*FAILURES):
-            await login.refresh(config.advertise_client_urls)
+            await login.refresh(config.advertise_client_urls, also_unchanged=True)
 
 
-async def follow_size(leaving: Leaving, stop: asyncio.Event) -> None:
-    """Remove surplus members until the stop."""
+async def follow_roster(config: Config, leaving: Leaving, stop: asyncio.Event) -> None:
+    """Remove surplus members until the stop. Mark a left-over volume and end its node; the next start stays out."""
     waits = Reasons(log, "cannot follow the size")
     while not stop.is_set():
         is_leaving = False
         try:
             is_leaving = await leaving.advance()
         except FAILURES as error:
-            waits.note(str(error))
+            waits.note(root_user.with_cure(error))
+        if evidence := leaving.left_over():
+            volume.mark(config, volume.STRANGER, evidence)
+            log.error(f"stopping, because {evidence}: empty this data directory to join that one")
+            os.kill(int(os.environ[SUPERVISOR_PID_VARIABLE]), signal.SIGTERM)
+            await stop.wait()
         with suppress(TimeoutError):
             await asyncio.wait_for(stop.wait(), RETRY_S if is_leaving else POLL_S)
 
@@ -102,7 +107,7 @@ async def leave_if_surplus(leaving: Leaving) -> None:
             if is_late or isinstance(error, size.RefusedSize):
                 log.warn("stopping as a member, because the size is unknown", error=str(error))
                 return
-            waits.note(str(error))
+            waits.note(root_user.with_cure(error))
         if leaving.is_dropped():
             log.warn("the others have removed this member")
             return
@@ -118,10 +123,10 @@ async def run(config: Config) -> None:
     async with asyncio.TaskGroup() as tasks:
         settling = tasks.create_task(settle(config, login, leaving))
         checking = tasks.create_task(follow_password(config, login))
-        await (follow_size(leaving, stop) if leaving else stop.wait())
+        await (follow_roster(config, leaving, stop) if leaving else stop.wait())
         settling.cancel()
         checking.cancel()
-    if leaving is not None:
+    if leaving is not None and not volume.has_mark(config, volume.STRANGER):
         await leave_if_surplus(leaving)
 
 

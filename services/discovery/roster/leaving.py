@@ -55,6 +55,12 @@ class Leaving:
         """Whether the others continue without this member. Asks their peer ports, which need no login."""
         return rules.is_dropped(self._peers.urls[self._peers.position], self._peers.census())
 
+    def left_over(self) -> str:
+        """As `rules.left_over`, by the last `look`. Only a member without a leader asks position 0."""
+        if self.known is None or self.known.index or self.failure or not self._peers.position:
+            return ""
+        return rules.left_over(self.known, self._peers.census([0]).running.get(0))
+
     async def advance(self) -> bool:
         """Take the next step. Returns whether this member has to leave and has not left yet.
 

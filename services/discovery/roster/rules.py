@@ -70,25 +70,40 @@ def without_data(position: int, size: int, census: Census) -> Step:
 
 
 def with_data(position: int, own: Identity, census: Census, is_patient: bool) -> Step:
-    """The step of a member that has a log. A newer cluster always began at position 0, so the others wait for an answer
-    from there while `is_patient`, and for as long as another cluster runs that may be the newer one.
+    """The step of a member that has a log. A newer cluster always grew from position 0, so the others wait for the
+    lower positions while `is_patient`, and for as long as another cluster runs that may be the newer one.
     """
     if ours := [known for known in census.led if known.cluster_id == own.cluster_id]:
         newest = max(ours, key=lambda known: known.index)
         is_listed = any(member.id == own.member_id for member in newest.members)
         return Step(Action.START if is_listed else Action.CONFIRM_REMOVAL)
     if census.led:
-        running = _ids(known.cluster_id for known in census.led)
-        return Step(Action.STAY_OUT, f"this data is of the cluster {own.cluster_id:x}, and the cluster {running} runs")
+        return Step(Action.STAY_OUT, _other_cluster(own.cluster_id, census.led))
     first = census.running.get(0)
     if position == 0 or (first is not None and first.cluster_id == own.cluster_id):
         return Step(Action.START)
     if others := {at for at, known in census.running.items() if known.cluster_id != own.cluster_id}:
-        cure = "start its other members, or empty its data directories if it is the old one"
+        is_newer = min(others) == min(position, *census.running)
+        otherwise = "recover it without a majority" if is_newer else "empty its data directories if it is the old one"
+        cure = f"start its other members, or {otherwise}"
         return Step(Action.WAIT, f"the members at {_positions(others)} are of another cluster without a leader: {cure}")
-    if is_patient and 0 not in census.empty:
-        return Step(Action.WAIT, "position 0 has not answered for this cluster, and may have founded a newer one")
+    if is_patient and (silent := set(range(position)) - census.empty - census.running.keys()):
+        return Step(Action.WAIT, f"the members at {_positions(silent)} do not answer, and may be of a newer cluster")
     return Step(Action.START)
+
+
+def left_over(own: Known, first: Known | None) -> str:
+    """The evidence that a running member holds a left-over volume; empty if there is none.
+
+    It has no leader, while position 0, where each newer cluster begins, has the leader of another cluster.
+    """
+    if own.index or first is None or not first.index or first.cluster_id == own.cluster_id:
+        return ""
+    return _other_cluster(own.cluster_id, [first])
+
+
+def _other_cluster(own_id: int, led: Iterable[Known]) -> str:
+    return f"this data is of the cluster {own_id:x}, and the cluster {_ids(known.cluster_id for known in led)} runs"
 
 
 def next_removal(

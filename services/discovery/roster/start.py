@@ -24,7 +24,7 @@ from quorate.wire import system
 log = logs.named("roster")
 
 ROUND_S: Final = 1.0
-PATIENCE_S: Final = 20.0  # of a member with data, for position 0: the time of a pod's restart
+PATIENCE_S: Final = 20.0  # of a member with data, for the lower positions: the time of a pod's restart
 
 
 def settings(config: Config) -> dict[str, Any]:

@@ -6,7 +6,16 @@ import pytest
 
 from quorate.consensus.members.membership import Member
 from quorate.consensus.start.member_list import Known
-from quorate.discovery.roster.rules import Action, Census, Identity, is_dropped, next_removal, with_data, without_data
+from quorate.discovery.roster.rules import (
+    Action,
+    Census,
+    Identity,
+    is_dropped,
+    left_over,
+    next_removal,
+    with_data,
+    without_data,
+)
 
 OWN = Identity(cluster_id=1, member_id=7)
 ANSWERS = {
@@ -52,9 +61,21 @@ def test_data_is_doubted_only_by_a_member_that_knows_a_leader(is_patient):
         elif "led" not in words and "other led" in words:
             expected = Action.STAY_OUT
         elif "led" not in words and said.get(0) not in (None, "leaderless"):
-            may_be_old = "other leaderless" in words or (is_patient and said[0] == "silent")
+            may_be_old = "other leaderless" in words or (is_patient and "silent" in map(said.get, range(position)))
             expected = Action.WAIT if may_be_old else Action.START
         assert expected == with_data(position, OWN, census, is_patient).action, (position, said)
+
+
+def test_no_advice_empties_the_cluster_at_the_lowest_position():
+    for position, said, census in cases():
+        if "empty its data" in with_data(position, OWN, census, is_patient=False).reason:
+            assert not said.get(min(position, *census.running), "").startswith("other"), (position, said)
+
+
+def test_a_running_member_is_left_over_only_without_a_leader_beside_another_cluster_at_position_0():
+    for own, first in product(("led", "leaderless"), ("led", "leaderless", "other led", "other leaderless", "silent")):
+        evidence = left_over(ANSWERS[own], ANSWERS.get(first))
+        assert ((own, first) == ("leaderless", "other led")) == bool(evidence), (own, first)
 
 
 def clusters():

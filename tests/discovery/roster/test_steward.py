@@ -1,6 +1,7 @@
 """The steward of a running member, with stand-ins for the cluster."""
 
 import asyncio
+import signal
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +19,7 @@ from quorate.discovery.root_user import Login
 from quorate.discovery.roster import volume
 from quorate.discovery.roster.census import Peers
 from quorate.discovery.roster.leaving import Leaving
+from quorate.node.places import SUPERVISOR_PID_VARIABLE
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -81,7 +83,8 @@ def test_a_cluster_without_a_leader_does_not_judge_the_file(root, caplog):
     assert ("one", "") == (root.login.config.discovery_password, caplog.text)
 
 
-def test_a_wrong_file_is_logged_before_the_member_needs_it(root, caplog, monkeypatch):
+@pytest.mark.parametrize("changed", ["file", "cluster"])
+def test_a_wrong_file_is_logged_before_the_member_needs_it(root, caplog, monkeypatch, changed):
     async def watch():
         task = asyncio.create_task(steward.follow_password(root.config, root.login))
         await until(lambda: "can neither join nor leave" in caplog.text)
@@ -90,7 +93,10 @@ def test_a_wrong_file_is_logged_before_the_member_needs_it(root, caplog, monkeyp
             await task
 
     monkeypatch.setattr(steward, "PASSWORD_S", 0)
-    root.file.write_text("two")
+    if changed == "file":
+        root.file.write_text("two")
+    else:
+        root.password = "two"
     asyncio.run(watch())
 
 
@@ -117,6 +123,17 @@ def test_a_member_that_the_others_have_removed_does_not_delay_its_stop(root, sec
     stop(second, monkeypatch, Known(1, MEMBERS[:1], 9), own_list)
     assert "the others have removed this member" in caplog.text
     assert not volume.has_mark(second, volume.REMOVED)
+
+
+def test_a_member_that_runs_on_a_left_over_volume_marks_it_and_ends_its_node(second, monkeypatch):
+    answers, stop, signals = (Known(2, MEMBERS[:1], 9), Known(1, MEMBERS, 0)), asyncio.Event(), []
+    monkeypatch.setattr(Peers, "_ask", lambda peers, url: answers[peers.urls.index(url)])
+    monkeypatch.setenv(SUPERVISOR_PID_VARIABLE, "99999999")
+    monkeypatch.setattr(steward.os, "kill", lambda *sent: (signals.append(sent), stop.set()))
+    Path(second.roster_size).write_text("2")
+    asyncio.run(asyncio.wait_for(steward.follow_roster(second, Leaving(second, Login(second)), stop), 60))
+    assert [(99999999, signal.SIGTERM)] == signals
+    assert "the cluster 2 runs" in (second.member_path / volume.STRANGER).read_text()
 
 
 @pytest.mark.parametrize(("size", "expected"), [("1", [2]), ("2", []), ("0", []), ("unreadable", [])])
