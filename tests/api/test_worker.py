@@ -26,115 +26,90 @@ from tests.api.worker import Worker, failure, get, put, run, unary, worker
 KV = "/etcdserverpb.KV"
 
 
-def test_put_is_ordered_and_get_sees_it() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            assert (await put(channel, b"foo", b"bar")).header.revision == 2
-            found = await get(channel, b"foo")
-            assert found.kvs[0].value == b"bar"
-            assert w.fake.seen == [(Kind.PROPOSE, Op.PUT), (Kind.READ, Op.RANGE)]
-
-    run(scenario)
+async def test_put_is_ordered_and_get_sees_it() -> None:
+    async with worker() as w, w.channel() as channel:
+        assert (await put(channel, b"foo", b"bar")).header.revision == 2
+        found = await get(channel, b"foo")
+        assert found.kvs[0].value == b"bar"
+        assert w.fake.seen == [(Kind.PROPOSE, Op.PUT), (Kind.READ, Op.RANGE)]
 
 
-def test_messages_during_the_close_of_the_ring_are_dropped(caplog: pytest.LogCaptureFixture) -> None:
+async def test_messages_during_the_close_of_the_ring_are_dropped(caplog: pytest.LogCaptureFixture) -> None:
     """A stream that ends at the last moment still releases its place, one turn of the loop later."""
-
-    async def scenario() -> None:
-        async with worker() as w:
-            w.ring.flush_soon()
-        await asyncio.sleep(0)
-        assert "Exception in callback" not in caplog.text
-
-    run(scenario)
+    async with worker() as w:
+        w.ring.flush_soon()
+    await asyncio.sleep(0)
+    assert "Exception in callback" not in caplog.text
 
 
-def test_each_kind_of_call_uses_its_lane() -> None:
-    async def scenario() -> None:
-        ranges = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"a"))
-        local = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"a", serializable=True))
-        write = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"a"))
-        async with worker() as w, w.channel() as channel:
-            await get(channel, b"a", serializable=True)
-            await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest(success=[ranges], failure=[local]))
-            await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest(success=[local]))
-            await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest())
-            await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest(failure=[write]))
-            await unary(channel, f"{KV}/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a"))
-            await unary(channel, f"{KV}/Compact", rpc_pb2.CompactionRequest(revision=1))
-            assert w.fake.seen == [
-                (Kind.LOCAL, Op.RANGE),
-                (Kind.READ, Op.TXN),
-                (Kind.LOCAL, Op.TXN),
-                (Kind.LOCAL, Op.TXN),
-                (Kind.PROPOSE, Op.TXN),
-                (Kind.PROPOSE, Op.DELETE_RANGE),
-                (Kind.PROPOSE, Op.COMPACT),
-            ]
-
-    run(scenario)
+async def test_each_kind_of_call_uses_its_lane() -> None:
+    ranges = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"a"))
+    local = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"a", serializable=True))
+    write = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"a"))
+    async with worker() as w, w.channel() as channel:
+        await get(channel, b"a", serializable=True)
+        await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest(success=[ranges], failure=[local]))
+        await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest(success=[local]))
+        await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest())
+        await unary(channel, f"{KV}/Txn", rpc_pb2.TxnRequest(failure=[write]))
+        await unary(channel, f"{KV}/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a"))
+        await unary(channel, f"{KV}/Compact", rpc_pb2.CompactionRequest(revision=1))
+        assert w.fake.seen == [
+            (Kind.LOCAL, Op.RANGE),
+            (Kind.READ, Op.TXN),
+            (Kind.LOCAL, Op.TXN),
+            (Kind.LOCAL, Op.TXN),
+            (Kind.PROPOSE, Op.TXN),
+            (Kind.PROPOSE, Op.DELETE_RANGE),
+            (Kind.PROPOSE, Op.COMPACT),
+        ]
 
 
-def test_hundreds_of_calls_at_once_travel_in_chunks() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as one, w.channel(use_local_subchannel_pool=1) as two:
-            answers = await asyncio.gather(*(put((one, two)[n % 2], b"%d" % n, b"v" * 300) for n in range(600)))
-            assert sorted(answer.header.revision for answer in answers) == list(range(2, 602))
-            assert sum(w.fake.chunks) == 600
-            assert len(w.fake.chunks) < 300
-
-    run(scenario)
+async def test_hundreds_of_calls_at_once_travel_in_chunks() -> None:
+    async with worker() as w, w.channel() as one, w.channel(use_local_subchannel_pool=1) as two:
+        answers = await asyncio.gather(*(put((one, two)[n % 2], b"%d" % n, b"v" * 300) for n in range(600)))
+        assert sorted(answer.header.revision for answer in answers) == list(range(2, 602))
+        assert sum(w.fake.chunks) == 600
+        assert len(w.fake.chunks) < 300
 
 
-def test_errors_before_the_ring_have_etcds_text() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            assert await failure(put(channel, b"", b"v")) == (3, "etcdserver: key is not provided")
-            assert (await failure(unary(channel, f"{KV}/Put", b"\x0a\xff")))[0] == 13
-            large = rpc_pb2.PutRequest(key=b"k", value=b"v" * 1_572_864)
-            assert await failure(unary(channel, f"{KV}/Put", large)) == (3, "etcdserver: request is too large")
-            huge = rpc_pb2.PutRequest(key=b"k", value=b"v" * 2_097_153)
-            code, text = await failure(unary(channel, f"{KV}/Put", huge))
-            assert code == 8
-            assert text == f"grpc: received message larger than max ({len(huge.SerializeToString())} vs. 2097152)"
-            assert w.fake.seen == []
-
-    run(scenario)
+async def test_errors_before_the_ring_have_etcds_text() -> None:
+    async with worker() as w, w.channel() as channel:
+        assert await failure(put(channel, b"", b"v")) == (3, "etcdserver: key is not provided")
+        assert (await failure(unary(channel, f"{KV}/Put", b"\x0a\xff")))[0] == 13
+        large = rpc_pb2.PutRequest(key=b"k", value=b"v" * 1_572_864)
+        assert await failure(unary(channel, f"{KV}/Put", large)) == (3, "etcdserver: request is too large")
+        huge = rpc_pb2.PutRequest(key=b"k", value=b"v" * 2_097_153)
+        code, text = await failure(unary(channel, f"{KV}/Put", huge))
+        assert code == 8
+        assert text == f"grpc: received message larger than max ({len(huge.SerializeToString())} vs. 2097152)"
+        assert w.fake.seen == []
 
 
-def test_unknown_methods_and_services_are_unimplemented() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            text = "unknown method Increment for service etcdserverpb.KV"
-            assert await failure(unary(channel, f"{KV}/Increment", b"")) == (12, text)
-            assert await failure(unary(channel, "/no.Such/Thing", b"")) == (12, "unknown service no.Such")
-
-    run(scenario)
+async def test_unknown_methods_and_services_are_unimplemented() -> None:
+    async with worker() as w, w.channel() as channel:
+        text = "unknown method Increment for service etcdserverpb.KV"
+        assert await failure(unary(channel, f"{KV}/Increment", b"")) == (12, text)
+        assert await failure(unary(channel, "/no.Such/Thing", b"")) == (12, "unknown service no.Such")
 
 
-def test_refusal_of_consensus_reaches_the_caller() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.refuse = errors.LEADER_CHANGED
-            assert await failure(get(channel, b"a")) == (14, "etcdserver: leader changed")
-            w.fake.refuse = errors.TOO_MANY_REQUESTS
-            assert await failure(put(channel, b"a", b"")) == (2, "etcdserver: too many requests")
-
-    run(scenario)
+async def test_refusal_of_consensus_reaches_the_caller() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.refuse = errors.LEADER_CHANGED
+        assert await failure(get(channel, b"a")) == (14, "etcdserver: leader changed")
+        w.fake.refuse = errors.TOO_MANY_REQUESTS
+        assert await failure(put(channel, b"a", b"")) == (2, "etcdserver: too many requests")
 
 
-def test_client_deadline_ends_the_call_at_the_server_too() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.is_silent = True
-            assert (await failure(put(channel, b"a", b"", timeout=0.2)))[0] == 4
-            done: list[tuple[int, str, bytes]] = []
-            request = rpc_pb2.PutRequest(key=b"a").SerializeToString()
-            w.calls.unary(f"{KV}/Put", request, {}, lambda *answer: done.append(answer), 0.05)
-            await until(lambda: bool(done))
-            assert done == [(errors.CONTEXT_DEADLINE_EXCEEDED, b"")]
-
-    run(scenario)
+async def test_client_deadline_ends_the_call_at_the_server_too() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.is_silent = True
+        assert (await failure(put(channel, b"a", b"", timeout=0.2)))[0] == 4
+        done: list[tuple[int, str, bytes]] = []
+        request = rpc_pb2.PutRequest(key=b"a").SerializeToString()
+        w.calls.unary(f"{KV}/Put", request, {}, lambda *answer: done.append(answer), 0.05)
+        await until(lambda: bool(done))
+        assert done == [(errors.CONTEXT_DEADLINE_EXCEEDED, b"")]
 
 
 Answer = tuple[int, str, bytes]
@@ -171,202 +146,160 @@ def test_long_waiting_requests_are_logged_once(caplog: pytest.LogCaptureFixture)
     assert "secret" not in str(vars(told))
 
 
-def test_request_without_an_answer_times_out_as_etcds() -> None:
-    async def scenario() -> None:
-        async with worker(election_timeout_s=0.05, request_timeout_s=0.1) as w:
-            w.ring.leader_seen_at = 0.0
-            w.fake.is_silent = True
-            answers = put_directly(w)
-            await until(lambda: bool(answers))
-            assert answers == [(errors.TIMEOUT, b"")]
-            assert w.ring.waiting == 0
-
-    run(scenario)
+async def test_request_without_an_answer_times_out_as_etcds() -> None:
+    async with worker(election_timeout_s=0.05, request_timeout_s=0.1) as w:
+        w.ring.leader_seen_at = 0.0
+        w.fake.is_silent = True
+        answers = put_directly(w)
+        await until(lambda: bool(answers))
+        assert answers == [(errors.TIMEOUT, b"")]
+        assert w.ring.waiting == 0
 
 
-def test_a_timeout_after_an_election_names_the_election() -> None:
-    async def scenario() -> None:
-        async with worker(election_timeout_s=0.5, request_timeout_s=0.0) as w:
-            w.fake.is_silent = True
-            answers = put_directly(w)
-            w.fake.say_role(replace(LEADER, term=3))
-            await until(lambda: bool(answers))
-            assert answers == [(errors.TIMEOUT_DUE_TO_LEADER_FAIL, b"")]
-
-    run(scenario)
+async def test_a_timeout_after_an_election_names_the_election() -> None:
+    async with worker(election_timeout_s=0.5, request_timeout_s=0.0) as w:
+        w.fake.is_silent = True
+        answers = put_directly(w)
+        w.fake.say_role(replace(LEADER, term=3))
+        await until(lambda: bool(answers))
+        assert answers == [(errors.TIMEOUT_DUE_TO_LEADER_FAIL, b"")]
 
 
-def test_cancelled_call_does_not_disturb_its_neighbours() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.holds = True
-            gone = asyncio.ensure_future(put(channel, b"a", b""))
-            stays = asyncio.ensure_future(put(channel, b"b", b""))
-            await until(lambda: w.fake.held == 2)
-            gone.cancel()
-            with pytest.raises(asyncio.CancelledError):
-                await gone
-            w.fake.release()
-            assert (await stays).header.revision in (2, 3)
-
-    run(scenario)
+async def test_cancelled_call_does_not_disturb_its_neighbours() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.holds = True
+        gone = asyncio.ensure_future(put(channel, b"a", b""))
+        stays = asyncio.ensure_future(put(channel, b"b", b""))
+        await until(lambda: w.fake.held == 2)
+        gone.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await gone
+        w.fake.release()
+        assert (await stays).header.revision in (2, 3)
 
 
-def test_reads_survive_a_restart_of_storage_and_writes_get_their_answer() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            await put(channel, b"a", b"1")
-            w.fake.holds = True
-            reads = [asyncio.ensure_future(get(channel, b"a", serializable=bool(n % 2))) for n in range(10)]
-            await until(lambda: w.fake.held == 10)
-            w.fake.stop_storage()
-            w.fake.holds = False
-            write = asyncio.ensure_future(put(channel, b"a", b"2"))
-            w.fake.start_storage()
-            assert {(await read).kvs[0].value for read in reads} <= {b"1", b"2"}
-            assert (await write).header.revision == 3
-
-    run(scenario)
+async def test_reads_survive_a_restart_of_storage_and_writes_get_their_answer() -> None:
+    async with worker() as w, w.channel() as channel:
+        await put(channel, b"a", b"1")
+        w.fake.holds = True
+        reads = [asyncio.ensure_future(get(channel, b"a", serializable=bool(n % 2))) for n in range(10)]
+        await until(lambda: w.fake.held == 10)
+        w.fake.stop_storage()
+        w.fake.holds = False
+        write = asyncio.ensure_future(put(channel, b"a", b"2"))
+        w.fake.start_storage()
+        assert {(await read).kvs[0].value for read in reads} <= {b"1", b"2"}
+        assert (await write).header.revision == 3
 
 
-def test_reads_survive_a_restart_of_consensus() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.is_silent = True
-            read = asyncio.ensure_future(get(channel, b"a"))
-            await until(lambda: w.ring.waiting == 1)
-            await asyncio.sleep(0)
-            w.fake.stop_consensus()
-            w.fake.is_silent = False
-            w.fake.start_consensus()
-            assert (await read).count == 0
-
-    run(scenario)
+async def test_reads_survive_a_restart_of_consensus() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.is_silent = True
+        read = asyncio.ensure_future(get(channel, b"a"))
+        await until(lambda: w.ring.waiting == 1)
+        await asyncio.sleep(0)
+        w.fake.stop_consensus()
+        w.fake.is_silent = False
+        w.fake.start_consensus()
+        assert (await read).count == 0
 
 
-def test_writes_during_a_restart_of_consensus_are_ordered_afterwards() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            assert (await put(channel, b"a", b"")).header.revision == 2
-            w.fake.stop_consensus()
-            await until(w.ring.consensus.gone)
-            write = asyncio.ensure_future(put(channel, b"a", b""))
-            await until(lambda: w.ring.waiting == 1)
-            w.fake.start_consensus()
-            assert (await write).header.revision == 3
-
-    run(scenario)
+async def test_writes_during_a_restart_of_consensus_are_ordered_afterwards() -> None:
+    async with worker() as w, w.channel() as channel:
+        assert (await put(channel, b"a", b"")).header.revision == 2
+        w.fake.stop_consensus()
+        await until(w.ring.consensus.gone)
+        write = asyncio.ensure_future(put(channel, b"a", b""))
+        await until(lambda: w.ring.waiting == 1)
+        w.fake.start_consensus()
+        assert (await write).header.revision == 3
 
 
-def test_calls_that_timed_out_during_a_restart_free_their_place(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario() -> None:
-        monkeypatch.setattr(ring, "UNSENT_BYTES_MAX", 1000)
-        async with worker(election_timeout_s=0.05, request_timeout_s=0.2) as w:
-            w.fake.stop_consensus()
-            await until(w.ring.consensus.gone)
-            for _ in range(3):
-                assert errors.TIMEOUT == await put_alone(w, bytes(2000))
-            w.fake.start_consensus()
-            await until(lambda: w.ring.consensus.opened and not w.ring.consensus.gone())
-            assert await put_alone(w, bytes(2000)) is None
-
-    run(scenario)
+async def test_calls_that_timed_out_during_a_restart_free_their_place(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ring, "UNSENT_BYTES_MAX", 1000)
+    async with worker(election_timeout_s=0.05, request_timeout_s=0.2) as w:
+        w.fake.stop_consensus()
+        await until(w.ring.consensus.gone)
+        for _ in range(3):
+            assert errors.TIMEOUT == await put_alone(w, bytes(2000))
+        w.fake.start_consensus()
+        await until(lambda: w.ring.consensus.opened and not w.ring.consensus.gone())
+        assert await put_alone(w, bytes(2000)) is None
 
 
-def test_calls_wait_for_a_restarting_process() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.stop_storage()
-            local = asyncio.ensure_future(get(channel, b"a", serializable=True))
-            await until(lambda: w.ring.waiting == 1)
-            w.fake.start_storage()
-            assert (await local).count == 0
-
-    run(scenario)
+async def test_calls_wait_for_a_restarting_process() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.stop_storage()
+        local = asyncio.ensure_future(get(channel, b"a", serializable=True))
+        await until(lambda: w.ring.waiting == 1)
+        w.fake.start_storage()
+        assert (await local).count == 0
 
 
-def test_call_that_wants_a_leader_is_refused_without_one() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
-            await until(lambda: not w.ring.has_leader)
-            wants = (("hasleader", "true"),)
-            assert await failure(get(channel, b"a", metadata=wants)) == (14, "etcdserver: no leader")
-            assert (await get(channel, b"a", serializable=True)).count == 0
-
-    run(scenario)
+async def test_call_that_wants_a_leader_is_refused_without_one() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
+        await until(lambda: not w.ring.has_leader)
+        wants = (("hasleader", "true"),)
+        assert await failure(get(channel, b"a", metadata=wants)) == (14, "etcdserver: no leader")
+        assert (await get(channel, b"a", serializable=True)).count == 0
 
 
-def test_stream_that_wants_a_leader_ends_when_there_is_none_for_long() -> None:
-    async def scenario() -> None:
-        async with worker(election_timeout_s=0.03) as w, w.channel() as channel:
-            watch = channel.unary_stream("/grpc.health.v1.Health/Watch")
-            wants = watch(b"", metadata=(("hasleader", "true"),))
-            bears = watch(b"")
-            assert health_pb2.HealthCheckResponse.FromString(await wants.read()).status == 1
-            assert health_pb2.HealthCheckResponse.FromString(await bears.read()).status == 1
-            w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
-            assert await failure(wants.read()) == (14, "etcdserver: no leader")
-            assert not bears.done()
-            bears.cancel()
-
-    run(scenario)
+async def test_stream_that_wants_a_leader_ends_when_there_is_none_for_long() -> None:
+    async with worker(election_timeout_s=0.03) as w, w.channel() as channel:
+        watch = channel.unary_stream("/grpc.health.v1.Health/Watch")
+        wants = watch(b"", metadata=(("hasleader", "true"),))
+        bears = watch(b"")
+        assert health_pb2.HealthCheckResponse.FromString(await wants.read()).status == 1
+        assert health_pb2.HealthCheckResponse.FromString(await bears.read()).status == 1
+        w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
+        assert await failure(wants.read()) == (14, "etcdserver: no leader")
+        assert not bears.done()
+        bears.cancel()
 
 
-def test_learner_answers_serializable_reads_and_status_only() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.say_role(replace(LEADER, is_learner=True))
-            await until(lambda: w.ring.is_learner)
-            refused = (9, "etcdserver: rpc not supported for learner")
-            assert await failure(get(channel, b"a")) == refused
-            assert await failure(put(channel, b"a", b"")) == refused
-            assert await failure(unary(channel, "/grpc.health.v1.Health/Check", b"")) == refused
-            assert (await get(channel, b"a", serializable=True)).count == 0
-            status = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
-            assert rpc_pb2.StatusResponse.FromString(status).isLearner
-
-    run(scenario)
+async def test_learner_answers_serializable_reads_and_status_only() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.say_role(replace(LEADER, is_learner=True))
+        await until(lambda: w.ring.is_learner)
+        refused = (9, "etcdserver: rpc not supported for learner")
+        assert await failure(get(channel, b"a")) == refused
+        assert await failure(put(channel, b"a", b"")) == refused
+        assert await failure(unary(channel, "/grpc.health.v1.Health/Check", b"")) == refused
+        assert (await get(channel, b"a", serializable=True)).count == 0
+        status = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
+        assert rpc_pb2.StatusResponse.FromString(status).isLearner
 
 
-def test_status_is_composed_of_both_shares() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            body = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
-            status = rpc_pb2.StatusResponse.FromString(body)
-            assert (status.version, status.dbSize, status.raftIndex) == ("3.6.14", 4096, 9)
-            assert status.leader == LEADER.leader_id
-            assert list(status.errors) == []
-            assert status.HasField("downgradeInfo")  # Go clients read its fields
-            w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
-            await until(lambda: not w.ring.has_leader)
-            body = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
-            assert list(rpc_pb2.StatusResponse.FromString(body).errors) == ["etcdserver: no leader"]
-
-    run(scenario)
+async def test_status_is_composed_of_both_shares() -> None:
+    async with worker() as w, w.channel() as channel:
+        body = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
+        status = rpc_pb2.StatusResponse.FromString(body)
+        assert (status.version, status.dbSize, status.raftIndex) == ("3.6.14", 4096, 9)
+        assert status.leader == LEADER.leader_id
+        assert list(status.errors) == []
+        assert status.HasField("downgradeInfo")  # Go clients read its fields
+        w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
+        await until(lambda: not w.ring.has_leader)
+        body = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
+        assert list(rpc_pb2.StatusResponse.FromString(body).errors) == ["etcdserver: no leader"]
 
 
-def test_members_are_listed_by_consensus() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            body = await unary(channel, "/etcdserverpb.Cluster/MemberList", b"")
-            assert [m.name for m in rpc_pb2.MemberListResponse.FromString(body).members] == ["default"]
-
-    run(scenario)
+async def test_members_are_listed_by_consensus() -> None:
+    async with worker() as w, w.channel() as channel:
+        body = await unary(channel, "/etcdserverpb.Cluster/MemberList", b"")
+        assert [m.name for m in rpc_pb2.MemberListResponse.FromString(body).members] == ["default"]
 
 
-def test_health_check_knows_the_empty_name_only() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            method = "/grpc.health.v1.Health/Check"
-            body = await unary(channel, method, b"")
-            assert health_pb2.HealthCheckResponse.FromString(body).status == 1
-            listed = health_pb2.HealthListResponse.FromString(await unary(channel, "/grpc.health.v1.Health/List", b""))
-            assert {"": 1} == {name: each.status for name, each in listed.statuses.items()}
-            request = health_pb2.HealthCheckRequest(service="other")
-            assert await failure(unary(channel, method, request)) == (5, "unknown service")
-
-    run(scenario)
+async def test_health_check_knows_the_empty_name_only() -> None:
+    async with worker() as w, w.channel() as channel:
+        method = "/grpc.health.v1.Health/Check"
+        body = await unary(channel, method, b"")
+        assert health_pb2.HealthCheckResponse.FromString(body).status == 1
+        listed = health_pb2.HealthListResponse.FromString(await unary(channel, "/grpc.health.v1.Health/List", b""))
+        assert {"": 1} == {name: each.status for name, each in listed.statuses.items()}
+        request = health_pb2.HealthCheckRequest(service="other")
+        assert await failure(unary(channel, method, request)) == (5, "unknown service")
 
 
 def test_http11_on_the_same_port_reaches_the_application() -> None:
@@ -396,42 +329,36 @@ def test_a_unix_socket_works_and_replaces_an_abandoned_one(tmp_path: Path) -> No
     assert not path.exists()
 
 
-def test_port_in_use_is_an_os_error() -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            with pytest.raises(OSError, match="in use"):
-                open_sockets(f"http://{w.address}")
-
-    run(scenario)
+async def test_port_in_use_is_an_os_error() -> None:
+    async with worker() as w:
+        with pytest.raises(OSError, match="in use"):
+            open_sockets(f"http://{w.address}")
 
 
-def test_a_client_that_never_reads_delays_no_other_and_uses_little_memory() -> None:
-    async def scenario() -> None:
-        large, asked = 4_000_000, 12
-        limits = Limits(message_bytes_max=large + 1_000)
-        bounds = CallLimits(request_bytes_max=large + 100)
-        async with (
-            worker(limits=limits, call_limits=bounds) as w,
-            w.channel(max_receive_message_length=-1, max_send_message_length=-1) as channel,
-        ):
-            await put(channel, b"large", b"v" * large)
-            client, slow = RawClient(), await stranger(w)
-            slow.write(frames.PREFACE + frames.settings({}) + reads(client, b"large", range(asked)))
-            await until(lambda: len(w.fake.seen) == 1 + asked and not w.ring.waiting)
-            connection = next(c for c in w.listener.grpc.connections if c.queued_bytes)
-            kept = connection.held_bytes
-            assert HOLD_BYTES < connection.queued_bytes <= asked * (large + 1_000)
-            slow.write(reads(client, b"large", range(asked, 2 * asked)))
-            await until(lambda: connection.held_bytes > kept)
-            for n in range(50):
-                await put(channel, b"%d" % n, b"")
-            assert (await get(channel, b"large")).kvs[0].value == b"v" * large
-            assert len(w.fake.seen) == 1 + asked + 51, "what it asked for beyond the bound was not begun"
-            assert connection.held_bytes < kept + large
-            slow.close()
-            await until(lambda: connection not in w.listener.grpc.connections)
-
-    run(scenario)
+async def test_a_client_that_never_reads_delays_no_other_and_uses_little_memory() -> None:
+    large, asked = 4_000_000, 12
+    limits = Limits(message_bytes_max=large + 1_000)
+    bounds = CallLimits(request_bytes_max=large + 100)
+    async with (
+        worker(limits=limits, call_limits=bounds) as w,
+        w.channel(max_receive_message_length=-1, max_send_message_length=-1) as channel,
+    ):
+        await put(channel, b"large", b"v" * large)
+        client, slow = RawClient(), await stranger(w)
+        slow.write(frames.PREFACE + frames.settings({}) + reads(client, b"large", range(asked)))
+        await until(lambda: len(w.fake.seen) == 1 + asked and not w.ring.waiting)
+        connection = next(c for c in w.listener.grpc.connections if c.queued_bytes)
+        kept = connection.held_bytes
+        assert HOLD_BYTES < connection.queued_bytes <= asked * (large + 1_000)
+        slow.write(reads(client, b"large", range(asked, 2 * asked)))
+        await until(lambda: connection.held_bytes > kept)
+        for n in range(50):
+            await put(channel, b"%d" % n, b"")
+        assert (await get(channel, b"large")).kvs[0].value == b"v" * large
+        assert len(w.fake.seen) == 1 + asked + 51, "what it asked for beyond the bound was not begun"
+        assert connection.held_bytes < kept + large
+        slow.close()
+        await until(lambda: connection not in w.listener.grpc.connections)
 
 
 async def stranger(w: Worker) -> asyncio.StreamWriter:
@@ -447,64 +374,55 @@ def reads(client: RawClient, key: bytes, numbers: range) -> bytes:
     return b"".join(client.call(2 * number + 1, body, f"{KV}/Range") for number in numbers)
 
 
-def test_shutdown_finishes_calls_in_progress_and_rejects_new_ones() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            w.fake.holds = True
-            last = asyncio.ensure_future(put(channel, b"a", b""))
-            await until(lambda: w.fake.held == 1)
-            closing = asyncio.ensure_future(w.listener.close(5.0))
-            await asyncio.sleep(0)
-            w.fake.release()
-            assert (await last).header.revision == 2
-            await closing
-            assert w.listener.connections == 0
-            assert (await failure(put(channel, b"b", b"", timeout=1.0)))[0] in (4, 14)
-
-    run(scenario)
+async def test_shutdown_finishes_calls_in_progress_and_rejects_new_ones() -> None:
+    async with worker() as w, w.channel() as channel:
+        w.fake.holds = True
+        last = asyncio.ensure_future(put(channel, b"a", b""))
+        await until(lambda: w.fake.held == 1)
+        closing = asyncio.ensure_future(w.listener.close(5.0))
+        await asyncio.sleep(0)
+        w.fake.release()
+        assert (await last).header.revision == 2
+        await closing
+        assert w.listener.connections == 0
+        assert (await failure(put(channel, b"b", b"", timeout=1.0)))[0] in (4, 14)
 
 
-def test_shutdown_ends_streams_that_would_not_end_by_themselves() -> None:
-    async def scenario() -> None:
-        async with worker() as w, w.channel() as channel:
-            watch = channel.stream_stream("/etcdserverpb.Watch/Watch")()
-            create = rpc_pb2.WatchCreateRequest(key=b"k", start_revision=2)
-            await watch.write(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
-            assert rpc_pb2.WatchResponse.FromString(await watch.read()).created
-            health = channel.unary_stream("/grpc.health.v1.Health/Watch")(b"")
-            await health.read()
-            w.fake.holds = True
-            last = asyncio.ensure_future(put(channel, b"a", b""))
-            await until(lambda: w.fake.held == 1)
-            closing = asyncio.ensure_future(w.listener.close(3600.0))
-            for stream in (watch, health):
-                assert (await stream.code(), await stream.details()) == (
-                    grpc.StatusCode.UNAVAILABLE,
-                    "etcdserver: server stopped",
-                )
-            assert not closing.done()
-            w.fake.release()
-            assert (await last).header.revision == 2
-            await closing
-            assert w.listener.grpc.streams == 0
-
-    run(scenario)
+async def test_shutdown_ends_streams_that_would_not_end_by_themselves() -> None:
+    async with worker() as w, w.channel() as channel:
+        watch = channel.stream_stream("/etcdserverpb.Watch/Watch")()
+        create = rpc_pb2.WatchCreateRequest(key=b"k", start_revision=2)
+        await watch.write(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
+        assert rpc_pb2.WatchResponse.FromString(await watch.read()).created
+        health = channel.unary_stream("/grpc.health.v1.Health/Watch")(b"")
+        await health.read()
+        w.fake.holds = True
+        last = asyncio.ensure_future(put(channel, b"a", b""))
+        await until(lambda: w.fake.held == 1)
+        closing = asyncio.ensure_future(w.listener.close(3600.0))
+        for stream in (watch, health):
+            assert (await stream.code(), await stream.details()) == (
+                grpc.StatusCode.UNAVAILABLE,
+                "etcdserver: server stopped",
+            )
+        assert not closing.done()
+        w.fake.release()
+        assert (await last).header.revision == 2
+        await closing
+        assert w.listener.grpc.streams == 0
 
 
-def test_shutdown_ends_lasting_streams_of_the_gateway_once() -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            ended: list[tuple[int, str]] = []
-            streams = [
-                w.calls.stream("/etcdserverpb.Watch/Watch", {}, lambda _body: None, lambda *end: ended.append(end))
-                for _ in range(2)
-            ]
-            streams[0].cancel()
-            w.listener.grpc.drain()
-            w.listener.grpc.drain()
-            assert ended == [(errors.STOPPED,)]
-
-    run(scenario)
+async def test_shutdown_ends_lasting_streams_of_the_gateway_once() -> None:
+    async with worker() as w:
+        ended: list[tuple[int, str]] = []
+        streams = [
+            w.calls.stream("/etcdserverpb.Watch/Watch", {}, lambda _body: None, lambda *end: ended.append(end))
+            for _ in range(2)
+        ]
+        streams[0].cancel()
+        w.listener.grpc.drain()
+        w.listener.grpc.drain()
+        assert ended == [(errors.STOPPED,)]
 
 
 def test_ended_calls_are_freed_without_the_garbage_collector() -> None:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
-
-import uvloop
 
 from harness.fakes.neighbours import Applied, FakeApi, NoNetwork
 from quorate.consensus.loop.driver import Driver
@@ -22,10 +20,6 @@ from quorate.wire.sockets import Address, Endpoint
 
 SEGMENT_BYTES = 256 * 1024
 HOST = Host()
-
-
-def run(test: Coroutine[Any, Any, None]) -> None:
-    uvloop.run(test)
 
 
 def config_for(tmp_path: Path, **settings: Any) -> Config:

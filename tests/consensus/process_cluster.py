@@ -8,12 +8,10 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
-
-import uvloop
 
 from harness.deadlines import until
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, read_image
@@ -204,7 +202,3 @@ async def cluster(names: list[str], scheme: str = "http", **settings: Any) -> As
                     node.join()
                 node.stop_storage()
                 node.api.close()
-
-
-def run(test: Coroutine[Any, Any, None]) -> None:
-    uvloop.run(test)

@@ -20,7 +20,7 @@ from quorate.wire import messages
 from quorate.wire.errors import Code, EtcdError
 from quorate.wire.messages import Op, Part
 from quorate.wire.sockets import Address, Endpoint
-from tests.api.worker import run, worker
+from tests.api.worker import worker
 
 PUT = rpc.PutRequest(key=b"k", value=b"v")
 PLACE = election.LeaderKey(name=b"e", key=b"e/1", rev=2, lease=1)
@@ -63,33 +63,30 @@ async def still_wanted(fake: FakeRing, chunk: bytes) -> bytes:
     return fake.wanted[0]
 
 
-def test_every_method_that_writes_can_be_given_up(tmp_path_factory: pytest.TempPathFactory) -> None:
-    async def scenario() -> None:
-        directory = Path(tmp_path_factory.mktemp("r"))
-        fake = FakeRing(directory)
-        fake.is_silent = True
-        ring = Ring(Endpoint(directory, Address(Part.API)), 1.0, 60.0)
-        calls = assembly.make_calls(Config(bcrypt_cost=4), ring, assembly.make_watches(ring))
-        methods = {method.rpartition(".")[2]: method for method in calls.routes}
-        try:
-            assert set(methods) == set(WRITES) | WITHOUT_A_VALUE_TO_LOSE, "say whether the new method writes"
-            await until(lambda: ring.is_ready and fake.is_connected)
-            for name, request in WRITES.items():
-                fake.proposed.clear()
-                cancel = calls.unary(methods[name], request, NO_METADATA, lambda *_: None)
-                assert cancel is not None, name
-                await until(lambda: bool(fake.proposed))
-                (chunk,) = fake.proposed
-                assert await still_wanted(fake, chunk) == chunk, name
-                cancel()
-                await asyncio.sleep(0)  # a task learns of its cancellation in the next turn
-                assert len(await still_wanted(fake, chunk)) == messages.CHUNK.size, name
-            assert ring.waiting == 0
-        finally:
-            ring.close()
-            fake.close()
-
-    run(scenario)
+async def test_every_method_that_writes_can_be_given_up(tmp_path_factory: pytest.TempPathFactory) -> None:
+    directory = Path(tmp_path_factory.mktemp("r"))
+    fake = FakeRing(directory)
+    fake.is_silent = True
+    ring = Ring(Endpoint(directory, Address(Part.API)), 1.0, 60.0)
+    calls = assembly.make_calls(Config(bcrypt_cost=4), ring, assembly.make_watches(ring))
+    methods = {method.rpartition(".")[2]: method for method in calls.routes}
+    try:
+        assert set(methods) == set(WRITES) | WITHOUT_A_VALUE_TO_LOSE, "say whether the new method writes"
+        await until(lambda: ring.is_ready and fake.is_connected)
+        for name, request in WRITES.items():
+            fake.proposed.clear()
+            cancel = calls.unary(methods[name], request, NO_METADATA, lambda *_: None)
+            assert cancel is not None, name
+            await until(lambda: bool(fake.proposed))
+            (chunk,) = fake.proposed
+            assert await still_wanted(fake, chunk) == chunk, name
+            cancel()
+            await asyncio.sleep(0)  # a task learns of its cancellation in the next turn
+            assert len(await still_wanted(fake, chunk)) == messages.CHUNK.size, name
+        assert ring.waiting == 0
+    finally:
+        ring.close()
+        fake.close()
 
 
 def add_puts(ring: Ring, fates: tuple[str, ...], outcomes: dict[bytes, int]) -> Callable[[], None]:
@@ -116,85 +113,75 @@ MIXES = [(one, other, "waits") for one in FATES for other in FATES] + [("late",)
 
 @pytest.mark.parametrize("waits_for", ["a leader", "consensus"])
 @pytest.mark.parametrize("fates", MIXES, ids=" ".join)
-def test_only_the_awaited_writes_of_a_chunk_go_on(fates: tuple[str, ...], waits_for: str) -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            outcomes: dict[bytes, int] = {}
-            w.fake.is_silent = True
-            if waits_for == "consensus":
-                w.fake.stop_consensus()
-                await until(w.ring.consensus.gone)
-            began = w.ring.now()
-            give_up = add_puts(w.ring, fates, outcomes)
-            await until(lambda: waits_for == "consensus" or bool(w.fake.proposed))
-            give_up()
-            await until(lambda: w.ring.now() > began + 0.07)
-            if waits_for == "consensus":
-                w.fake.start_consensus()
-                awaited = sum(FATES[fate] is Code.OK for fate in fates)
-                await until(lambda: w.ring.waiting == awaited == len(values_of(w.fake.proposed)))
-                going_on = w.fake.proposed
-            else:
-                going_on = [await still_wanted(w.fake, w.fake.proposed[0])]
-            assert values_of(going_on) == [b"%d" % at for at, fate in enumerate(fates) if FATES[fate] is Code.OK]
-            for chunk in going_on:
-                w.fake.commit(chunk)
-            await until(lambda: len(outcomes) == len(fates))
-            assert outcomes == {b"%d" % at: FATES[fate] for at, fate in enumerate(fates)}
-            assert w.ring.waiting == 0
-
-    run(scenario)
-
-
-def test_a_write_behind_an_expired_one_is_answered_once_consensus_is_back() -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            first: dict[bytes, int] = {}
-            second: dict[bytes, int] = {}
+async def test_only_the_awaited_writes_of_a_chunk_go_on(fates: tuple[str, ...], waits_for: str) -> None:
+    async with worker() as w:
+        outcomes: dict[bytes, int] = {}
+        w.fake.is_silent = True
+        if waits_for == "consensus":
             w.fake.stop_consensus()
             await until(w.ring.consensus.gone)
-            add_puts(w.ring, ("late",), first)
-            await until(lambda: bool(first))
-            add_puts(w.ring, ("waits",), second)
+        began = w.ring.now()
+        give_up = add_puts(w.ring, fates, outcomes)
+        await until(lambda: waits_for == "consensus" or bool(w.fake.proposed))
+        give_up()
+        await until(lambda: w.ring.now() > began + 0.07)
+        if waits_for == "consensus":
             w.fake.start_consensus()
-            await until(lambda: bool(second))
-            assert second == {b"0": Code.OK}
-            assert w.fake.chunks == [1]
+            awaited = sum(FATES[fate] is Code.OK for fate in fates)
+            await until(lambda: w.ring.waiting == awaited == len(values_of(w.fake.proposed)))
+            going_on = w.fake.proposed
+        else:
+            going_on = [await still_wanted(w.fake, w.fake.proposed[0])]
+        assert values_of(going_on) == [b"%d" % at for at, fate in enumerate(fates) if FATES[fate] is Code.OK]
+        for chunk in going_on:
+            w.fake.commit(chunk)
+        await until(lambda: len(outcomes) == len(fates))
+        assert outcomes == {b"%d" % at: FATES[fate] for at, fate in enumerate(fates)}
+        assert w.ring.waiting == 0
 
-    run(scenario)
+
+async def test_a_write_behind_an_expired_one_is_answered_once_consensus_is_back() -> None:
+    async with worker() as w:
+        first: dict[bytes, int] = {}
+        second: dict[bytes, int] = {}
+        w.fake.stop_consensus()
+        await until(w.ring.consensus.gone)
+        add_puts(w.ring, ("late",), first)
+        await until(lambda: bool(first))
+        add_puts(w.ring, ("waits",), second)
+        w.fake.start_consensus()
+        await until(lambda: bool(second))
+        assert second == {b"0": Code.OK}
+        assert w.fake.chunks == [1]
 
 
-def test_a_chunk_of_an_earlier_worker_is_not_wanted() -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            w.fake.is_silent = True
-            add_puts(w.ring, ("waits",), {})
-            await until(lambda: bool(w.fake.proposed))
-            (chunk,) = messages.chunks_of(w.fake.proposed[0])
-            earlier = chunk.origin._replace(incarnation=chunk.origin.incarnation ^ 2)
-            empty = messages.pack_chunk(earlier, chunk.number, [])
-            assert await still_wanted(w.fake, empty) == empty
-
-    run(scenario)
+async def test_a_chunk_of_an_earlier_worker_is_not_wanted() -> None:
+    async with worker() as w:
+        w.fake.is_silent = True
+        add_puts(w.ring, ("waits",), {})
+        await until(lambda: bool(w.fake.proposed))
+        (chunk,) = messages.chunks_of(w.fake.proposed[0])
+        earlier = chunk.origin._replace(incarnation=chunk.origin.incarnation ^ 2)
+        empty = messages.pack_chunk(earlier, chunk.number, [])
+        assert await still_wanted(w.fake, empty) == empty
 
 
 @pytest.mark.parametrize("is_given_up", [True, False])
 @pytest.mark.parametrize("change", ["Add", "Remove", "Update", "Promote"])
-def test_a_change_of_members_waits_for_a_leader_only_as_long_as_its_client(change: str, is_given_up: bool) -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
-            await until(lambda: not w.ring.has_leader)
-            cancel = w.calls.unary(f"/etcdserverpb.Cluster/Member{change}", b"", NO_METADATA, lambda *_: None)
-            await until(lambda: bool(w.ring._cluster.full))
-            began = w.ring.now()
-            await until(lambda: w.ring.now() > began + messages.PROMPT_S)
-            if is_given_up:
-                cancel()
-            w.fake.say_role(LEADER)
-            await until(lambda: w.ring.has_leader)
-            w.ring.call(messages.ClusterOp.VERSION, b"", lambda *_: None)
-            await until(lambda: messages.ClusterOp.VERSION in w.fake.cluster_ops)
-            assert len(w.fake.cluster_ops) == 2 - is_given_up
-
-    run(scenario)
+async def test_a_change_of_members_waits_for_a_leader_only_as_long_as_its_client(
+    change: str, is_given_up: bool
+) -> None:
+    async with worker() as w:
+        w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
+        await until(lambda: not w.ring.has_leader)
+        cancel = w.calls.unary(f"/etcdserverpb.Cluster/Member{change}", b"", NO_METADATA, lambda *_: None)
+        await until(lambda: bool(w.ring._cluster.full))
+        began = w.ring.now()
+        await until(lambda: w.ring.now() > began + messages.PROMPT_S)
+        if is_given_up:
+            cancel()
+        w.fake.say_role(LEADER)
+        await until(lambda: w.ring.has_leader)
+        w.ring.call(messages.ClusterOp.VERSION, b"", lambda *_: None)
+        await until(lambda: messages.ClusterOp.VERSION in w.fake.cluster_ops)
+        assert len(w.fake.cluster_ops) == 2 - is_given_up

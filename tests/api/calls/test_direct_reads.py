@@ -2,47 +2,38 @@
 
 from harness.deadlines import until
 from quorate.wire.messages import Kind, Op
-from tests.api.worker import get, put, run, worker
+from tests.api.worker import get, put, worker
 
 
-def test_reads_go_directly_to_storage_only_with_its_permission() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            fake = door.fake
-            await put(channel, b"k", b"v")
-            for permits, kind in ((True, Kind.DIRECT_READ), (False, Kind.READ)):
-                fake.permits_direct_reads = permits
-                fake.say_direct_reads(permits)
-                await until(lambda kind=kind: door.ring.reads.sent_as == kind)
-                assert b"v" == (await get(channel, b"k")).kvs[0].value
-                assert (kind, Op.RANGE) == fake.seen[-1]
-
-    run(scenario)
-
-
-def test_a_direct_read_after_the_end_of_the_permission_is_answered() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await put(channel, b"k", b"v")
-            door.fake.say_direct_reads(True)  # storage refuses, as the permission has just ended
-            await until(lambda: door.ring.reads.sent_as == Kind.DIRECT_READ)
+async def test_reads_go_directly_to_storage_only_with_its_permission() -> None:
+    async with worker() as door, door.channel() as channel:
+        fake = door.fake
+        await put(channel, b"k", b"v")
+        for permits, kind in ((True, Kind.DIRECT_READ), (False, Kind.READ)):
+            fake.permits_direct_reads = permits
+            fake.say_direct_reads(permits)
+            await until(lambda kind=kind: door.ring.reads.sent_as == kind)
             assert b"v" == (await get(channel, b"k")).kvs[0].value
-            assert (Kind.READ, Op.RANGE) == door.fake.seen[-1]
-            assert door.ring.reads.sent_as == Kind.READ
-
-    run(scenario)
+            assert (kind, Op.RANGE) == fake.seen[-1]
 
 
-def test_reads_of_a_restarted_storage_use_consensus_until_it_permits_more() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            door.fake.permits_direct_reads = True
-            door.fake.say_direct_reads(True)
-            await until(lambda: door.ring.reads.sent_as == Kind.DIRECT_READ)
-            door.fake.stop_storage()
-            door.fake.start_storage()
-            await until(lambda: door.ring.reads.sent_as == Kind.READ)
-            await get(channel, b"k")
-            assert (Kind.READ, Op.RANGE) == door.fake.seen[-1]
+async def test_a_direct_read_after_the_end_of_the_permission_is_answered() -> None:
+    async with worker() as door, door.channel() as channel:
+        await put(channel, b"k", b"v")
+        door.fake.say_direct_reads(True)  # storage refuses, as the permission has just ended
+        await until(lambda: door.ring.reads.sent_as == Kind.DIRECT_READ)
+        assert b"v" == (await get(channel, b"k")).kvs[0].value
+        assert (Kind.READ, Op.RANGE) == door.fake.seen[-1]
+        assert door.ring.reads.sent_as == Kind.READ
 
-    run(scenario)
+
+async def test_reads_of_a_restarted_storage_use_consensus_until_it_permits_more() -> None:
+    async with worker() as door, door.channel() as channel:
+        door.fake.permits_direct_reads = True
+        door.fake.say_direct_reads(True)
+        await until(lambda: door.ring.reads.sent_as == Kind.DIRECT_READ)
+        door.fake.stop_storage()
+        door.fake.start_storage()
+        await until(lambda: door.ring.reads.sent_as == Kind.READ)
+        await get(channel, b"k")
+        assert (Kind.READ, Op.RANGE) == door.fake.seen[-1]

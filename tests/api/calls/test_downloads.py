@@ -21,7 +21,7 @@ from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.wire import errors
 from quorate.wire.limits import Limit
 from quorate.wire.messages import DROPPABLE, FIRST_PART, LAST_PART, RESULT_BYTES, RESULT_PART, Kind
-from tests.api.worker import Worker, run, worker
+from tests.api.worker import Worker, worker
 
 RANGE = "/etcdserverpb.KV/Range"
 LIST = RangeRequest(key=b"a", range_end=b"z", serializable=True).SerializeToString()
@@ -134,18 +134,15 @@ def little_room(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("user", ["", "a user with a limit"])
-def test_storage_gets_room_only_as_the_client_reads(user: str) -> None:
-    async def scenario() -> None:
-        async with transfer(user) as one:
-            await one.stall()
-            assert one.room <= 65_535 + 100_000 + ROOM_BYTES
-            await one.read()
-            await until(lambda: one.end is not None)
-            assert ("0", message(WHOLE)) == (one.end, one.received)
-            assert one.leaves_nothing()
-            assert not user or one.door.calls.limiter.allowances[user].wait_s > 1
-
-    run(scenario)
+async def test_storage_gets_room_only_as_the_client_reads(user: str) -> None:
+    async with transfer(user) as one:
+        await one.stall()
+        assert one.room <= 65_535 + 100_000 + ROOM_BYTES
+        await one.read()
+        await until(lambda: one.end is not None)
+        assert ("0", message(WHOLE)) == (one.end, one.received)
+        assert one.leaves_nothing()
+        assert not user or one.door.calls.limiter.allowances[user].wait_s > 1
 
 
 def restart_storage(one: Transfer) -> None:
@@ -178,111 +175,90 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_fault_within_the_answer_resets_the_stream(fault: str) -> None:
-    async def scenario() -> None:
-        async with transfer() as one:
-            await one.stall()
-            FAULTS[fault](one)
-            await until(lambda: one.end is not None)
-            assert (REFUSED_STREAM, message(WHOLE)[:65_535]) == (one.end, one.received)
-            assert one.leaves_nothing()
-            if fault != "storage restarts":
-                await until(lambda: one.place in one.door.fake.dropped)
-
-    run(scenario)
+async def test_a_fault_within_the_answer_resets_the_stream(fault: str) -> None:
+    async with transfer() as one:
+        await one.stall()
+        FAULTS[fault](one)
+        await until(lambda: one.end is not None)
+        assert (REFUSED_STREAM, message(WHOLE)[:65_535]) == (one.end, one.received)
+        assert one.leaves_nothing()
+        if fault != "storage restarts":
+            await until(lambda: one.place in one.door.fake.dropped)
 
 
-def test_a_silent_storage_has_the_time_limit_of_a_request_and_a_slow_client_has_none() -> None:
-    async def scenario() -> None:
-        async with transfer() as one:
-            await one.stall()
-            stall_for_long(one)
-            one.download._moved_at += 50
-            one.return_window(1)
-            await until(lambda: len(one.received) > 65_535)
-            one.download.check(one.door.ring.now() + 50, 30)
-            assert one.download.sink is not None
-            await one.read(one.sent_parts)
-            await until(lambda: not one.download._is_blocked)
-            one.download._moved_at -= 32
-            await until(lambda: one.end is not None)
-            assert REFUSED_STREAM == one.end
-
-    run(scenario)
+async def test_a_silent_storage_has_the_time_limit_of_a_request_and_a_slow_client_has_none() -> None:
+    async with transfer() as one:
+        await one.stall()
+        stall_for_long(one)
+        one.download._moved_at += 50
+        one.return_window(1)
+        await until(lambda: len(one.received) > 65_535)
+        one.download.check(one.door.ring.now() + 50, 30)
+        assert one.download.sink is not None
+        await one.read(one.sent_parts)
+        await until(lambda: not one.download._is_blocked)
+        one.download._moved_at -= 32
+        await until(lambda: one.end is not None)
+        assert REFUSED_STREAM == one.end
 
 
 @pytest.mark.parametrize("how", ["cancels", "disconnects"])
-def test_storage_drops_the_answer_of_a_client_that(how: str) -> None:
-    async def scenario() -> None:
-        async with transfer() as one:
-            await one.stall()
-            if how == "cancels":
-                one.client.reset_stream(1)
-                one.return_window(0)
-            else:
-                one.writer.close()
-            await until(lambda: one.place in one.door.fake.dropped)
-            assert one.leaves_nothing()
-
-    run(scenario)
+async def test_storage_drops_the_answer_of_a_client_that(how: str) -> None:
+    async with transfer() as one:
+        await one.stall()
+        if how == "cancels":
+            one.client.reset_stream(1)
+            one.return_window(0)
+        else:
+            one.writer.close()
+        await until(lambda: one.place in one.door.fake.dropped)
+        assert one.leaves_nothing()
 
 
-def test_a_stalled_client_frees_its_share() -> None:
-    async def scenario() -> None:
-        async with transfer() as one:
-            await one.stall()
-            one.door.server.tick(one.door.ring.now())
-            assert 0 == one.door.server.shares.units
-
-    run(scenario)
+async def test_a_stalled_client_frees_its_share() -> None:
+    async with transfer() as one:
+        await one.stall()
+        one.door.server.tick(one.door.ring.now())
+        assert 0 == one.door.server.shares.units
 
 
 @pytest.mark.parametrize("is_compacted", [False, True])
-def test_a_caller_that_needs_the_whole_answer_has_room_for_all_of_it(is_compacted: bool) -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            door.fake.unanswered, ends = [], []
-            door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end))
-            await until(lambda: door.fake.unanswered)
-            (place,) = door.fake.unanswered
-            door.fake.send_part(place, FIRST_PART, b"ab")
-            door.fake.send_to_worker(Kind.RESULT_SIZE, RESULT_BYTES.pack(*place, 3))
-            await until(lambda: door.fake.rooms == {place: 3})
-            if is_compacted:
-                door.fake.send_to_worker(Kind.DROP_RESULT, RESULT_PART.pack(*place, 0))
-            else:
-                door.fake.send_part(place, LAST_PART, b"c")
-            await until(lambda: ends)
-            assert [(errors.COMPACTED, b"") if is_compacted else (None, b"abc")] == ends
-
-    run(scenario)
+async def test_a_caller_that_needs_the_whole_answer_has_room_for_all_of_it(is_compacted: bool) -> None:
+    async with worker() as door:
+        door.fake.unanswered, ends = [], []
+        door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end))
+        await until(lambda: door.fake.unanswered)
+        (place,) = door.fake.unanswered
+        door.fake.send_part(place, FIRST_PART, b"ab")
+        door.fake.send_to_worker(Kind.RESULT_SIZE, RESULT_BYTES.pack(*place, 3))
+        await until(lambda: door.fake.rooms == {place: 3})
+        if is_compacted:
+            door.fake.send_to_worker(Kind.DROP_RESULT, RESULT_PART.pack(*place, 0))
+        else:
+            door.fake.send_part(place, LAST_PART, b"c")
+        await until(lambda: ends)
+        assert [(errors.COMPACTED, b"") if is_compacted else (None, b"abc")] == ends
 
 
 @pytest.mark.parametrize("is_reading", [True, False])
-def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_reading: bool, monkeypatch) -> None:
+async def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_reading: bool, monkeypatch) -> None:
     unread = itertools.count(1 << 22, -is_reading)
     monkeypatch.setattr(long_answers, "_unread_bytes", lambda _transport: next(unread))
 
-    async def scenario() -> None:
-        async with transfer() as one:
-            await one.stall()
-            (connection,) = one.door.server.connections
-            connection.pause_writing()
-            download = one.download
-            for minutes in range(3):
-                download.check(one.door.ring.now() + minutes * (downloads.STALL_S_MAX + 1), 30)
-            assert is_reading == (download.sink is not None)
-
-    run(scenario)
+    async with transfer() as one:
+        await one.stall()
+        (connection,) = one.door.server.connections
+        connection.pause_writing()
+        download = one.download
+        for minutes in range(3):
+            download.check(one.door.ring.now() + minutes * (downloads.STALL_S_MAX + 1), 30)
+        assert is_reading == (download.sink is not None)
 
 
-def test_the_bytes_in_a_socket_count_as_unread() -> None:
-    async def scenario() -> None:
-        with socket.create_server(("127.0.0.1", 0)) as server:
-            _, writer = await asyncio.open_connection(*server.getsockname())
-            writer.write(bytes(32 << 20))
-            assert writer.transport.get_write_buffer_size() < long_answers._unread_bytes(writer.transport) <= 32 << 20
-            writer.transport.abort()
-            assert 0 <= long_answers._unread_bytes(writer.transport)
-
-    run(scenario)
+async def test_the_bytes_in_a_socket_count_as_unread() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        _, writer = await asyncio.open_connection(*server.getsockname())
+        writer.write(bytes(32 << 20))
+        assert writer.transport.get_write_buffer_size() < long_answers._unread_bytes(writer.transport) <= 32 << 20
+        writer.transport.abort()
+        assert 0 <= long_answers._unread_bytes(writer.transport)

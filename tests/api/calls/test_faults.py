@@ -137,12 +137,9 @@ def test_a_callback_that_also_fails_at_the_error_is_not_called_again(caplog: pyt
     assert len(told(caplog)) == 1
 
 
-def test_a_message_that_cannot_be_processed_ends_the_process() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            door.ring.on_message(Part.STORAGE, Kind.AUTH, breaks)
-            door.fake.say_auth(True, 5)
-            with pytest.raises(RuntimeError, match=DETAIL):
-                await door.ring.fail()
-
-    run(scenario)
+async def test_a_message_that_cannot_be_processed_ends_the_process() -> None:
+    async with worker() as door:
+        door.ring.on_message(Part.STORAGE, Kind.AUTH, breaks)
+        door.fake.say_auth(True, 5)
+        with pytest.raises(RuntimeError, match=DETAIL):
+            await door.ring.fail()

@@ -13,7 +13,7 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import UNCHECKED, Caller
 from quorate.wire.messages import Kind, Op
-from tests.api.worker import Worker, failure, get, put, run, worker
+from tests.api.worker import Worker, failure, get, put, worker
 
 INVALID = (errors.INVALID_AUTH_TOKEN.code, errors.INVALID_AUTH_TOKEN.text)
 GOOD = (("token", "abc.7"),)
@@ -30,103 +30,79 @@ async def guarded(door: Worker) -> None:
     await until(lambda: door.calls.callers.state.enabled)
 
 
-def test_a_token_is_resolved_once_and_its_identity_precedes_every_command() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await guarded(door)
-            for metadata in (GOOD, BEARER, GOOD):
-                await put(channel, b"k", b"v", metadata=metadata)
-            await get(channel, b"k", metadata=GOOD)
-            identity = Caller("alice", 5).pack()
-            assert [b"", *[identity] * 4] == door.fake.identities
-            assert asked(door) == 1
-
-    run(scenario)
+async def test_a_token_is_resolved_once_and_its_identity_precedes_every_command() -> None:
+    async with worker() as door, door.channel() as channel:
+        await guarded(door)
+        for metadata in (GOOD, BEARER, GOOD):
+            await put(channel, b"k", b"v", metadata=metadata)
+        await get(channel, b"k", metadata=GOOD)
+        identity = Caller("alice", 5).pack()
+        assert [b"", *[identity] * 4] == door.fake.identities
+        assert asked(door) == 1
 
 
-def test_concurrent_calls_with_an_unknown_token_resolve_it_once() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await guarded(door)
-            await asyncio.gather(*(put(channel, b"k%d" % i, b"v", metadata=GOOD) for i in range(20)))
-            assert asked(door) == 1
-
-    run(scenario)
+async def test_concurrent_calls_with_an_unknown_token_resolve_it_once() -> None:
+    async with worker() as door, door.channel() as channel:
+        await guarded(door)
+        await asyncio.gather(*(put(channel, b"k%d" % i, b"v", metadata=GOOD) for i in range(20)))
+        assert asked(door) == 1
 
 
-def test_a_bad_token_fails_the_call_and_nothing_is_ordered() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await guarded(door)
-            for token in ("nonsense", "xyz.9", ""):
-                refused = await failure(put(channel, b"k", b"v", metadata=(("token", token),)))
-                assert refused == INVALID
-            assert not any(op == Op.PUT for _, op in door.fake.seen)
-
-    run(scenario)
+async def test_a_bad_token_fails_the_call_and_nothing_is_ordered() -> None:
+    async with worker() as door, door.channel() as channel:
+        await guarded(door)
+        for token in ("nonsense", "xyz.9", ""):
+            refused = await failure(put(channel, b"k", b"v", metadata=(("token", token),)))
+            assert refused == INVALID
+        assert not any(op == Op.PUT for _, op in door.fake.seen)
 
 
-def test_a_token_newer_than_this_member_is_resolved_after_pending_entries() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await guarded(door)
-            door.fake.new_tokens["new.9"] = "bob"
-            await put(channel, b"k", b"v", metadata=(("token", "new.9"),))
-            assert [(Kind.LOCAL, Op.TOKEN), (Kind.READ, Op.TOKEN)] == door.fake.seen[:2]
-            assert Caller("bob", 5).pack() == door.fake.identities[-1]
-
-    run(scenario)
+async def test_a_token_newer_than_this_member_is_resolved_after_pending_entries() -> None:
+    async with worker() as door, door.channel() as channel:
+        await guarded(door)
+        door.fake.new_tokens["new.9"] = "bob"
+        await put(channel, b"k", b"v", metadata=(("token", "new.9"),))
+        assert [(Kind.LOCAL, Op.TOKEN), (Kind.READ, Op.TOKEN)] == door.fake.seen[:2]
+        assert Caller("bob", 5).pack() == door.fake.identities[-1]
 
 
-def test_of_several_tokens_the_first_counts() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await guarded(door)
-            bad = ("token", "bad.1")
-            await put(channel, b"k", b"v", metadata=(*GOOD, bad))
-            assert await failure(put(channel, b"k", b"v", metadata=(bad, *GOOD))) == (
-                16,
-                "etcdserver: invalid auth token",
-            )
-
-    run(scenario)
+async def test_of_several_tokens_the_first_counts() -> None:
+    async with worker() as door, door.channel() as channel:
+        await guarded(door)
+        bad = ("token", "bad.1")
+        await put(channel, b"k", b"v", metadata=(*GOOD, bad))
+        assert await failure(put(channel, b"k", b"v", metadata=(bad, *GOOD))) == (
+            16,
+            "etcdserver: invalid auth token",
+        )
 
 
-def test_a_change_of_users_clears_the_cache_of_identities() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await guarded(door)
-            await put(channel, b"k", b"v", metadata=GOOD)
-            del door.fake.tokens["abc.7"]
-            door.fake.say_auth(True, 6)
-            await until(lambda: door.calls.callers.state.revision == 6)
-            assert await failure(put(channel, b"k", b"v", metadata=GOOD)) == INVALID
-
-    run(scenario)
+async def test_a_change_of_users_clears_the_cache_of_identities() -> None:
+    async with worker() as door, door.channel() as channel:
+        await guarded(door)
+        await put(channel, b"k", b"v", metadata=GOOD)
+        del door.fake.tokens["abc.7"]
+        door.fake.say_auth(True, 6)
+        await until(lambda: door.calls.callers.state.revision == 6)
+        assert await failure(put(channel, b"k", b"v", metadata=GOOD)) == INVALID
 
 
-def test_a_restart_of_storage_clears_the_cache_of_identities() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await guarded(door)
-            await put(channel, b"k", b"v", metadata=GOOD)
-            epoch = door.calls.callers.epoch
-            door.fake.stop_storage()
-            door.fake.start_storage()
-            await until(lambda: door.calls.callers.epoch > epoch)
-            await put(channel, b"k", b"v", metadata=GOOD)
-            assert asked(door) == 2
-
-    run(scenario)
+async def test_a_restart_of_storage_clears_the_cache_of_identities() -> None:
+    async with worker() as door, door.channel() as channel:
+        await guarded(door)
+        await put(channel, b"k", b"v", metadata=GOOD)
+        epoch = door.calls.callers.epoch
+        door.fake.stop_storage()
+        door.fake.start_storage()
+        await until(lambda: door.calls.callers.epoch > epoch)
+        await put(channel, b"k", b"v", metadata=GOOD)
+        assert asked(door) == 2
 
 
-def test_tokens_are_ignored_while_auth_is_off() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await put(channel, b"k", b"v", metadata=(("token", "nonsense"),))
-            assert [UNCHECKED] == door.fake.identities
-
-    run(scenario)
+async def test_tokens_are_ignored_while_auth_is_off() -> None:
+    async with worker() as door, door.channel() as channel:
+        await put(channel, b"k", b"v", metadata=(("token", "nonsense"),))
+        assert [UNCHECKED] == door.fake.identities
 
 
 async def identify(callers: Callers, context: Context) -> errors.EtcdError | None:
@@ -156,43 +132,37 @@ class Timers:
         return seconds
 
 
-def test_a_token_in_use_is_refreshed_and_one_at_rest_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            callers = Callers(door.ring, token_ttl_s=80.0)
-            await guarded_callers(door, callers)
-            timers = Timers(door, monkeypatch)
-            context = Context({"token": "abc.7"})
-            assert await identify(callers, context) is None
-            assert 0 < timers.end() <= 10.0, "an eighth"
-            await until(lambda: asked(door) == 2)
-            assert callers.recognize(Context({"token": "abc.7"})), "it is known and now in use again"
-            timers.end()
-            await until(lambda: asked(door) == 3)
-            timers.end()
-            assert not timers.due
-            assert not callers.recognize(context)
-            assert await identify(callers, context) is None
-            assert asked(door) == 4
-
-    run(scenario)
+async def test_a_token_in_use_is_refreshed_and_one_at_rest_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with worker() as door:
+        callers = Callers(door.ring, token_ttl_s=80.0)
+        await guarded_callers(door, callers)
+        timers = Timers(door, monkeypatch)
+        context = Context({"token": "abc.7"})
+        assert await identify(callers, context) is None
+        assert 0 < timers.end() <= 10.0, "an eighth"
+        await until(lambda: asked(door) == 2)
+        assert callers.recognize(Context({"token": "abc.7"})), "it is known and now in use again"
+        timers.end()
+        await until(lambda: asked(door) == 3)
+        timers.end()
+        assert not timers.due
+        assert not callers.recognize(context)
+        assert await identify(callers, context) is None
+        assert asked(door) == 4
 
 
-def test_a_cached_token_is_rejected_soon_after_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            callers = Callers(door.ring, token_ttl_s=80.0)
-            await guarded_callers(door, callers)
-            timers = Timers(door, monkeypatch)
-            context = Context({"token": "abc.7"})
-            await identify(callers, context)
-            del door.fake.tokens["abc.7"]
-            known = callers.epoch
-            timers.end()
-            await until(lambda: callers.epoch == known + 2)  # the elapsed time, and the refusal
-            assert await identify(callers, context) == errors.INVALID_AUTH_TOKEN
-
-    run(scenario)
+async def test_a_cached_token_is_rejected_soon_after_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with worker() as door:
+        callers = Callers(door.ring, token_ttl_s=80.0)
+        await guarded_callers(door, callers)
+        timers = Timers(door, monkeypatch)
+        context = Context({"token": "abc.7"})
+        await identify(callers, context)
+        del door.fake.tokens["abc.7"]
+        known = callers.epoch
+        timers.end()
+        await until(lambda: callers.epoch == known + 2)  # the elapsed time, and the refusal
+        assert await identify(callers, context) == errors.INVALID_AUTH_TOKEN
 
 
 async def guarded_callers(door: Worker, callers: Callers) -> None:
@@ -214,64 +184,49 @@ class Verifier:
         return Caller("alice", 3)
 
 
-def test_a_jwt_is_verified_here_once_and_keeps_the_revision_of_its_login() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            verifier = Verifier()
-            callers = Callers(door.ring, verifier)
-            await guarded_callers(door, callers)
-            for context in (Context({"token": "jwt"}), Context({"authorization": "Bearer jwt"})):
-                assert await identify(callers, context) is None
-                assert context.identity == Caller("alice", 3).pack()
-            assert (1, 0) == (verifier.asked, asked(door))
-            assert (await identify(callers, Context({"token": "x"}))).code == errors.Code.UNAUTHENTICATED
-
-    run(scenario)
+async def test_a_jwt_is_verified_here_once_and_keeps_the_revision_of_its_login() -> None:
+    async with worker() as door:
+        verifier = Verifier()
+        callers = Callers(door.ring, verifier)
+        await guarded_callers(door, callers)
+        for context in (Context({"token": "jwt"}), Context({"authorization": "Bearer jwt"})):
+            assert await identify(callers, context) is None
+            assert context.identity == Caller("alice", 3).pack()
+        assert (1, 0) == (verifier.asked, asked(door))
+        assert (await identify(callers, Context({"token": "x"}))).code == errors.Code.UNAUTHENTICATED
 
 
-def test_a_certificate_names_a_caller_without_a_token() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            await guarded(door)
-            context = Context({}, common_name="carol")
-            assert await identify(door.calls.callers, context) is None
-            assert context.identity == Caller("carol", 5).pack()
-
-    run(scenario)
+async def test_a_certificate_names_a_caller_without_a_token() -> None:
+    async with worker() as door:
+        await guarded(door)
+        context = Context({}, common_name="carol")
+        assert await identify(door.calls.callers, context) is None
+        assert context.identity == Caller("carol", 5).pack()
 
 
-def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            await guarded(door)
-            context = Context({"grpcgateway-accept": "*/*"}, common_name="root")
-            assert await identify(door.calls.callers, context) is None
-            assert context.identity == b""
-
-    run(scenario)
+async def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
+    async with worker() as door:
+        await guarded(door)
+        context = Context({"grpcgateway-accept": "*/*"}, common_name="root")
+        assert await identify(door.calls.callers, context) is None
+        assert context.identity == b""
 
 
 @pytest.mark.parametrize("name", ["token", "authorization"])
 @pytest.mark.parametrize("token", ["", "nonsense", "ended.3", "x" * 20_000, "\udcff"])
 @pytest.mark.parametrize("signed", [False, True], ids=["simple tokens", "JWT"])
-def test_a_certificate_does_not_replace_an_invalid_token(name: str, token: str, signed: bool) -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            callers = Callers(door.ring, Verifier() if signed else None)
-            await guarded_callers(door, callers)
-            for _ in range(2):
-                answer = await identify(callers, Context({name: token}, common_name="root"))
-                assert answer == errors.INVALID_AUTH_TOKEN
-
-    run(scenario)
+async def test_a_certificate_does_not_replace_an_invalid_token(name: str, token: str, signed: bool) -> None:
+    async with worker() as door:
+        callers = Callers(door.ring, Verifier() if signed else None)
+        await guarded_callers(door, callers)
+        for _ in range(2):
+            answer = await identify(callers, Context({name: token}, common_name="root"))
+            assert answer == errors.INVALID_AUTH_TOKEN
 
 
-def test_a_valid_token_wins_over_a_certificate() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            await guarded(door)
-            context = Context({"token": "abc.7"}, common_name="carol")
-            await identify(door.calls.callers, context)
-            assert context.identity == Caller("alice", 5).pack()
-
-    run(scenario)
+async def test_a_valid_token_wins_over_a_certificate() -> None:
+    async with worker() as door:
+        await guarded(door)
+        context = Context({"token": "abc.7"}, common_name="carol")
+        await identify(door.calls.callers, context)
+        assert context.identity == Caller("alice", 5).pack()

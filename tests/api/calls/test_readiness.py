@@ -12,7 +12,7 @@ from quorate.api.calls import readiness
 from quorate.node.process import scoreboard
 from quorate.proto import frames
 from quorate.wire import errors
-from tests.api.worker import run, worker
+from tests.api.worker import worker
 
 
 @pytest.fixture(autouse=True)
@@ -32,22 +32,19 @@ def own_scoreboard(monkeypatch):
         pytest.param(LEADER, False, errors.NO_LEADER, False, id="recovering"),
     ],
 )
-def test_a_member_has_joined_when_it_is_published_and_reads(role, is_silent, refusal, joins) -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            w.fake.is_silent, w.fake.refuse = is_silent, refusal
-            w.fake.say_role(role)
-            await until(lambda: w.ring.role == role)
-            waiting = asyncio.ensure_future(readiness.wait_joined(w.ring))
-            if not joins:
-                await asyncio.wait([waiting], timeout=0.2)
-                assert (False, False) == (waiting.done(), scoreboard.has_joined())
-                w.fake.is_silent, w.fake.refuse = False, None
-                w.fake.say_role(LEADER)
-            await waiting
-            assert scoreboard.has_joined()
-
-    run(scenario)
+async def test_a_member_has_joined_when_it_is_published_and_reads(role, is_silent, refusal, joins) -> None:
+    async with worker() as w:
+        w.fake.is_silent, w.fake.refuse = is_silent, refusal
+        w.fake.say_role(role)
+        await until(lambda: w.ring.role == role)
+        waiting = asyncio.ensure_future(readiness.wait_joined(w.ring))
+        if not joins:
+            await asyncio.wait([waiting], timeout=0.2)
+            assert (False, False) == (waiting.done(), scoreboard.has_joined())
+            w.fake.is_silent, w.fake.refuse = False, None
+            w.fake.say_role(LEADER)
+        await waiting
+        assert scoreboard.has_joined()
 
 
 async def first_reply(address: str, path: str, content_type: str) -> tuple[int, bytes]:
@@ -68,14 +65,11 @@ async def first_reply(address: str, path: str, content_type: str) -> tuple[int, 
         writer.close()
 
 
-def test_before_the_join_every_grpc_method_is_refused_unprocessed_and_other_requests_are_answered() -> None:
-    async def scenario() -> None:
-        async with worker() as w:
-            w.calls.has_joined = False
-            refused = (frames.RST_STREAM, frames.REFUSED_STREAM.to_bytes(4, "big"))
-            for method in (*w.calls.routes, *w.calls.streams):
-                assert refused == await first_reply(w.address, method, "application/grpc"), method
-            assert not w.fake.seen
-            assert (await first_reply(w.address, "/livez", "text/plain"))[0] == frames.HEADERS
-
-    run(scenario)
+async def test_before_the_join_every_grpc_method_is_refused_unprocessed_and_other_requests_are_answered() -> None:
+    async with worker() as w:
+        w.calls.has_joined = False
+        refused = (frames.RST_STREAM, frames.REFUSED_STREAM.to_bytes(4, "big"))
+        for method in (*w.calls.routes, *w.calls.streams):
+            assert refused == await first_reply(w.address, method, "application/grpc"), method
+        assert not w.fake.seen
+        assert (await first_reply(w.address, "/livez", "text/plain"))[0] == frames.HEADERS

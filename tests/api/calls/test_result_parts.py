@@ -6,79 +6,67 @@ from harness.deadlines import until
 from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.wire import errors
 from quorate.wire.messages import DROPPABLE, FIRST_PART
-from tests.api.worker import get, put, run, worker
+from tests.api.worker import get, put, worker
 
 RANGE = "/etcdserverpb.KV/Range"
 LIST = RangeRequest(key=b"a", range_end=b"z", serializable=True).SerializeToString()
 
 
-def test_an_answer_in_parts_is_whole_also_when_storage_begins_again() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await put(channel, b"k", b"a long value")
-            door.fake.part_bytes = 7
-            assert b"a long value" == (await get(channel, b"k")).kvs[0].value
-
-    run(scenario)
+async def test_an_answer_in_parts_is_whole_also_when_storage_begins_again() -> None:
+    async with worker() as door, door.channel() as channel:
+        await put(channel, b"k", b"a long value")
+        door.fake.part_bytes = 7
+        assert b"a long value" == (await get(channel, b"k")).kvs[0].value
 
 
-def test_parts_larger_than_a_frame_arrive_in_order() -> None:
+async def test_parts_larger_than_a_frame_arrive_in_order() -> None:
     value = b"".join(b"%08d" % number for number in range(60_000))
 
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            await put(channel, b"k", value)
-            door.fake.part_bytes = 100_000
-            assert value == (await get(channel, b"k")).kvs[0].value
-
-    run(scenario)
+    async with worker() as door, door.channel() as channel:
+        await put(channel, b"k", value)
+        door.fake.part_bytes = 100_000
+        assert value == (await get(channel, b"k")).kvs[0].value
 
 
-def test_the_time_limit_of_a_large_answer_counts_for_each_part() -> None:
-    async def scenario() -> None:
-        async with worker(request_timeout_s=60) as door:
-            door.fake.unanswered, ends = [], []
-            door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end))
-            await until(lambda: door.fake.unanswered)
-            (place,) = door.fake.unanswered
-            waiting = door.ring._waiting[place[0]]
-            door.fake.send_part(place, FIRST_PART, b"x")
-            await until(lambda: waiting.parts)
-            waiting.started_at -= 100
-            door.ring._sweep()
-            assert not ends
-            waiting.part_at -= 100
-            door.ring._sweep()
-            assert [(errors.TIMEOUT, b"")] == ends
-
-    run(scenario)
+async def test_the_time_limit_of_a_large_answer_counts_for_each_part() -> None:
+    async with worker(request_timeout_s=60) as door:
+        door.fake.unanswered, ends = [], []
+        door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end))
+        await until(lambda: door.fake.unanswered)
+        (place,) = door.fake.unanswered
+        waiting = door.ring._waiting[place[0]]
+        door.fake.send_part(place, FIRST_PART, b"x")
+        await until(lambda: waiting.parts)
+        waiting.started_at -= 100
+        door.ring._sweep()
+        assert not ends
+        waiting.part_at -= 100
+        door.ring._sweep()
+        assert [(errors.TIMEOUT, b"")] == ends
 
 
 @pytest.mark.parametrize("marks", [DROPPABLE, 0], ids=["this storage", "an older storage"])
 @pytest.mark.parametrize("is_begun", [False, True])
 @pytest.mark.parametrize("error", [errors.CONTEXT_CANCELED, errors.CONTEXT_DEADLINE_EXCEEDED, errors.TIMEOUT])
-def test_storage_drops_a_large_answer_whose_call_has_ended(error, is_begun, marks) -> None:
-    async def scenario() -> None:
-        limit_s = 0.2 if error is errors.TIMEOUT else 60
-        async with worker(election_timeout_s=0.05, request_timeout_s=limit_s) as door:
-            door.ring.leader_seen_at = 0.0
-            door.fake.unanswered, ends = [], []
-            deadline_s = 0.2 if error is errors.CONTEXT_DEADLINE_EXCEEDED else None
-            cancel = door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end), deadline_s)
-            await until(lambda: door.fake.unanswered)
-            (place,), door.fake.unanswered = door.fake.unanswered, None
-            if is_begun:
-                door.fake.send_part(place, marks | FIRST_PART, b"x")
-            if error is errors.CONTEXT_CANCELED:
-                cancel()
-            else:
-                await until(lambda: ends)
-            door.fake.send_part(place, marks if is_begun else marks | FIRST_PART, b"x")
-            unknown = (place[0] + 1000, *place[1:])
-            door.fake.send_part(unknown, DROPPABLE, b"x")  # its refusal comes behind all others
-            await until(lambda: unknown in door.fake.dropped)
-            assert [(error, b"")] == ends
-            assert (place in door.fake.dropped) == bool(marks)
-            assert door.ring.waiting == 0
-
-    run(scenario)
+async def test_storage_drops_a_large_answer_whose_call_has_ended(error, is_begun, marks) -> None:
+    limit_s = 0.2 if error is errors.TIMEOUT else 60
+    async with worker(election_timeout_s=0.05, request_timeout_s=limit_s) as door:
+        door.ring.leader_seen_at = 0.0
+        door.fake.unanswered, ends = [], []
+        deadline_s = 0.2 if error is errors.CONTEXT_DEADLINE_EXCEEDED else None
+        cancel = door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end), deadline_s)
+        await until(lambda: door.fake.unanswered)
+        (place,), door.fake.unanswered = door.fake.unanswered, None
+        if is_begun:
+            door.fake.send_part(place, marks | FIRST_PART, b"x")
+        if error is errors.CONTEXT_CANCELED:
+            cancel()
+        else:
+            await until(lambda: ends)
+        door.fake.send_part(place, marks if is_begun else marks | FIRST_PART, b"x")
+        unknown = (place[0] + 1000, *place[1:])
+        door.fake.send_part(unknown, DROPPABLE, b"x")  # its refusal comes behind all others
+        await until(lambda: unknown in door.fake.dropped)
+        assert [(error, b"")] == ends
+        assert (place in door.fake.dropped) == bool(marks)
+        assert door.ring.waiting == 0

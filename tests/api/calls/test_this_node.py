@@ -10,76 +10,58 @@ from harness.fakes.ring import LEADER
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
-from tests.api.worker import Worker, run, worker
+from tests.api.worker import Worker, worker
 
 
 def node(door: Worker) -> ThisNode:
     return ThisNode(door.ring, door.calls, OtherWorkers(door.ring, 0, 1, str))
 
 
-def test_status_is_both_shares() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            status = await node(door).status()
-            assert (LEADER.leader_id, 4096) == (status.leader, status.dbSize)
-
-    run(scenario)
+async def test_status_is_both_shares() -> None:
+    async with worker() as door:
+        status = await node(door).status()
+        assert (LEADER.leader_id, 4096) == (status.leader, status.dbSize)
 
 
-def test_a_read_is_answered_and_its_error_raised() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            member = node(door)
-            for serializable in (True, False):
-                await member.read(serializable)
-            door.fake.read_error = errors.CORRUPT
-            with pytest.raises(CallFailed, match="corrupt cluster"):
-                await member.read(serializable=True)
-
-    run(scenario)
+async def test_a_read_is_answered_and_its_error_raised() -> None:
+    async with worker() as door:
+        member = node(door)
+        for serializable in (True, False):
+            await member.read(serializable)
+        door.fake.read_error = errors.CORRUPT
+        with pytest.raises(CallFailed, match="corrupt cluster"):
+            await member.read(serializable=True)
 
 
-def test_no_question_waits_for_a_consensus_that_hangs() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            member = node(door)
-            door.calls.note_hung(("consensus",))
-            assert await member.cluster_version() is None
-            for question in (member.members, member.figures):
-                with pytest.raises(CallFailed, match="the consensus process"):
-                    await question()
-
-    run(scenario)
+async def test_no_question_waits_for_a_consensus_that_hangs() -> None:
+    async with worker() as door:
+        member = node(door)
+        door.calls.note_hung(("consensus",))
+        assert await member.cluster_version() is None
+        for question in (member.members, member.figures):
+            with pytest.raises(CallFailed, match="the consensus process"):
+                await question()
 
 
-def test_the_cluster_version_is_consensus_and_may_be_undecided() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            assert await node(door).cluster_version() == "3.6.0"
-            door.fake.version = ""
-            assert await node(door).cluster_version() is None
-
-    run(scenario)
+async def test_the_cluster_version_is_consensus_and_may_be_undecided() -> None:
+    async with worker() as door:
+        assert await node(door).cluster_version() == "3.6.0"
+        door.fake.version = ""
+        assert await node(door).cluster_version() is None
 
 
-def test_metrics_come_from_the_processes_that_answer() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            member = node(door)
-            asking = asyncio.ensure_future(member.statistics())
-            (text,) = await asking
-            assert "etcd_server_has_leader 1" in text
-
-    run(scenario)
+async def test_metrics_come_from_the_processes_that_answer() -> None:
+    async with worker() as door:
+        member = node(door)
+        asking = asyncio.ensure_future(member.statistics())
+        (text,) = await asking
+        assert "etcd_server_has_leader 1" in text
 
 
-def test_the_raft_state_is_the_last_announced_role() -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            member = node(door)
-            assert member.raft_state()["raftState"] == "StateLeader"
-            door.fake.say_role(replace(LEADER, is_leader=False, leader_id=7))
-            await until(lambda: not door.ring.role or not door.ring.role.is_leader)
-            assert ("StateFollower", "7") == (member.raft_state()["raftState"], member.raft_state()["lead"])
-
-    run(scenario)
+async def test_the_raft_state_is_the_last_announced_role() -> None:
+    async with worker() as door:
+        member = node(door)
+        assert member.raft_state()["raftState"] == "StateLeader"
+        door.fake.say_role(replace(LEADER, is_leader=False, leader_id=7))
+        await until(lambda: not door.ring.role or not door.ring.role.is_leader)
+        assert ("StateFollower", "7") == (member.raft_state()["raftState"], member.raft_state()["lead"])

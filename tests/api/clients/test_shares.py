@@ -17,7 +17,7 @@ from quorate.api.http.metering import Metered
 from quorate.api.port import grpc as port
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from tests.api.worker import TIMEOUT_S, failure, get, hello_app, put, run, unary, worker
+from tests.api.worker import TIMEOUT_S, failure, get, hello_app, put, unary, worker
 
 SMALL, LARGE = 100, 100_000
 FLOODS = {  # connections, calls of each, bytes of a request and of an answer
@@ -215,88 +215,73 @@ async def fill_the_share(w, channel):
 
 @pytest.mark.parametrize("fate", ["awaited", "cancelled", "late", "disconnected"])
 @pytest.mark.parametrize("method", WRITES)
-def test_a_write_that_waited_for_its_share_goes_on_only_if_its_client_waits(method, fate, without_steps):
-    async def scenario():
-        async with worker() as w, w.channel() as channel:
-            calls = await fill_the_share(w, channel)
-            call = unary(channel, f"/etcdserverpb.KV/{method}", WRITES[method])
-            await until(lambda: w.server.shares.waiting_calls == 1)
-            (connection,) = w.server.connections
-            if fate == "cancelled":
-                call.cancel()
-            elif fate == "disconnected":
-                connection.abort()
-            elif fate == "late":
-                later = w.ring.now() + 2 * TIMEOUT_S
-                connection._loop = SimpleNamespace(time=lambda: later)
-            await until(lambda: fate in ("awaited", "late") or len(connection.engine.streams.open) <= SHARE_UNITS)
-            w.fake.release()
-            await asyncio.gather(*calls, call, return_exceptions=True)
-            await until(lambda: not w.server.shares.units and not w.server.shares.waiting_calls)
-            assert SHARE_UNITS + (fate == "awaited") == len(w.fake.seen)
-
-    run(scenario)
+async def test_a_write_that_waited_for_its_share_goes_on_only_if_its_client_waits(method, fate, without_steps):
+    async with worker() as w, w.channel() as channel:
+        calls = await fill_the_share(w, channel)
+        call = unary(channel, f"/etcdserverpb.KV/{method}", WRITES[method])
+        await until(lambda: w.server.shares.waiting_calls == 1)
+        (connection,) = w.server.connections
+        if fate == "cancelled":
+            call.cancel()
+        elif fate == "disconnected":
+            connection.abort()
+        elif fate == "late":
+            later = w.ring.now() + 2 * TIMEOUT_S
+            connection._loop = SimpleNamespace(time=lambda: later)
+        await until(lambda: fate in ("awaited", "late") or len(connection.engine.streams.open) <= SHARE_UNITS)
+        w.fake.release()
+        await asyncio.gather(*calls, call, return_exceptions=True)
+        await until(lambda: not w.server.shares.units and not w.server.shares.waiting_calls)
+        assert SHARE_UNITS + (fate == "awaited") == len(w.fake.seen)
 
 
-def test_reads_do_not_wait_behind_the_writes_of_their_connection(without_steps):
-    async def scenario():
-        async with worker() as w, w.channel() as channel:
-            calls = await fill_the_share(w, channel)
-            calls.append(asyncio.ensure_future(put(channel, b"k", b"v")))
-            await until(lambda: w.server.shares.waiting_calls == 1)
-            w.fake.holds = False
-            assert (await get(channel, b"k")).count == 1
-            assert w.server.shares.waiting_calls == 1
-            w.fake.release()
-            await asyncio.gather(*calls)
-
-    run(scenario)
+async def test_reads_do_not_wait_behind_the_writes_of_their_connection(without_steps):
+    async with worker() as w, w.channel() as channel:
+        calls = await fill_the_share(w, channel)
+        calls.append(asyncio.ensure_future(put(channel, b"k", b"v")))
+        await until(lambda: w.server.shares.waiting_calls == 1)
+        w.fake.holds = False
+        assert (await get(channel, b"k")).count == 1
+        assert w.server.shares.waiting_calls == 1
+        w.fake.release()
+        await asyncio.gather(*calls)
 
 
-def test_a_call_that_waited_too_long_is_refused_before_the_log(monkeypatch):
+async def test_a_call_that_waited_too_long_is_refused_before_the_log(monkeypatch):
     monkeypatch.setattr(rules, "WAIT_S_MAX", 0)
 
-    async def scenario():
-        async with worker() as w, w.channel() as channel:
-            calls = await fill_the_share(w, channel)
-            refusal = errors.TOO_MANY_REQUESTS
-            assert (refusal.code, refusal.text) == await failure(put(channel, b"k", b"v"))
-            w.fake.release()
-            await asyncio.gather(*calls)
-            assert len(w.fake.seen) == SHARE_UNITS
-
-    run(scenario)
+    async with worker() as w, w.channel() as channel:
+        calls = await fill_the_share(w, channel)
+        refusal = errors.TOO_MANY_REQUESTS
+        assert (refusal.code, refusal.text) == await failure(put(channel, b"k", b"v"))
+        w.fake.release()
+        await asyncio.gather(*calls)
+        assert len(w.fake.seen) == SHARE_UNITS
 
 
-def test_a_call_that_is_cancelled_before_its_caller_is_known_returns_its_share():
-    async def scenario():
-        async with worker() as w, w.channel() as channel:
-            w.fake.tokens["token"] = "alice"
-            w.fake.say_auth(True, 2)
-            await until(lambda: w.calls.callers.state.enabled)
-            w.fake.holds = True
-            call = unary(channel, "/etcdserverpb.KV/Put", WRITES["Put"], metadata=[("token", "token")])
-            await until(lambda: w.fake.held)
-            call.cancel()
-            (connection,) = w.server.connections
-            await until(lambda: not connection.engine.streams.open)
-            assert w.server.shares.units == 1
-            w.fake.release()
-            await until(lambda: not w.server.shares.units)
-
-    run(scenario)
+async def test_a_call_that_is_cancelled_before_its_caller_is_known_returns_its_share():
+    async with worker() as w, w.channel() as channel:
+        w.fake.tokens["token"] = "alice"
+        w.fake.say_auth(True, 2)
+        await until(lambda: w.calls.callers.state.enabled)
+        w.fake.holds = True
+        call = unary(channel, "/etcdserverpb.KV/Put", WRITES["Put"], metadata=[("token", "token")])
+        await until(lambda: w.fake.held)
+        call.cancel()
+        (connection,) = w.server.connections
+        await until(lambda: not connection.engine.streams.open)
+        assert w.server.shares.units == 1
+        w.fake.release()
+        await until(lambda: not w.server.shares.units)
 
 
 @pytest.mark.parametrize(("key", "is_quiet"), [(b"health", False), (b"/registry/health", False), (b"unhealth", True)])
-def test_a_health_check_makes_no_quiet_client(key, is_quiet):
-    async def scenario():
-        async with worker() as w, w.channel() as channel:
-            for _ in range(2):
-                await get(channel, key)
-                w.server.tick(w.ring.now())
-            assert is_quiet == w.server.shares.is_contended
-
-    run(scenario)
+async def test_a_health_check_makes_no_quiet_client(key, is_quiet):
+    async with worker() as w, w.channel() as channel:
+        for _ in range(2):
+            await get(channel, key)
+            w.server.tick(w.ring.now())
+        assert is_quiet == w.server.shares.is_contended
 
 
 @pytest.mark.parametrize(
@@ -309,13 +294,10 @@ def test_a_health_check_makes_no_quiet_client(key, is_quiet):
         ("v2", "/v2/keys/a", True),
     ],
 )
-def test_monitoring_over_http_makes_no_quiet_client(api, path, is_quiet):
-    async def scenario():
-        async def app(scope, receive, send):
-            await Metered(w.calls, w.server.clients, api, hello_app)(scope, receive, send)
+async def test_monitoring_over_http_makes_no_quiet_client(api, path, is_quiet):
+    async def app(scope, receive, send):
+        await Metered(w.calls, w.server.clients, api, hello_app)(scope, receive, send)
 
-        async with worker(app=app) as w, httpx.AsyncClient(trust_env=False) as client:
-            (await client.get(f"http://{w.address}{path}")).raise_for_status()
-            assert is_quiet == w.server.shares.is_contended
-
-    run(scenario)
+    async with worker(app=app) as w, httpx.AsyncClient(trust_env=False) as client:
+        (await client.get(f"http://{w.address}{path}")).raise_for_status()
+        assert is_quiet == w.server.shares.is_contended

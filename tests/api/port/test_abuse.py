@@ -46,56 +46,47 @@ async def serves_others(door: Worker) -> None:
         assert (await get(channel, b"others")).kvs[0].value == b"go on"
 
 
-def test_an_endless_head_is_cut_off_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_endless_head_is_cut_off_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http1, "HEAD_TIMEOUT_S", 0.2)
 
-    async def scenario() -> None:
-        async with worker() as door, contextlib.AsyncExitStack() as opened:
-            readers = []
-            for _ in range(200):
-                reader, writer = await opened.enter_async_context(raw(door))
-                writer.write(b"GET /health HTTP/1.1\r\nHost: here\r\nX-")
-                readers.append(reader)
-            await serves_others(door)
-            for reader in readers:
-                with contextlib.suppress(ConnectionResetError):
-                    assert await reader.read() == b""
-            assert not door.listener.http.connections
-
-    run(scenario)
+    async with worker() as door, contextlib.AsyncExitStack() as opened:
+        readers = []
+        for _ in range(200):
+            reader, writer = await opened.enter_async_context(raw(door))
+            writer.write(b"GET /health HTTP/1.1\r\nHost: here\r\nX-")
+            readers.append(reader)
+        await serves_others(door)
+        for reader in readers:
+            with contextlib.suppress(ConnectionResetError):
+                assert await reader.read() == b""
+        assert not door.listener.http.connections
 
 
 @pytest.mark.parametrize("head", [b"X-Long: ", b"GET /", b"X-Many: a\r\n"])
-def test_a_head_beyond_the_limit_is_rejected(head: bytes) -> None:
-    async def scenario() -> None:
-        async with worker() as door, raw(door) as (reader, writer):
-            if not head.startswith(b"GET"):
-                writer.write(b"GET /health HTTP/1.1\r\n")
-            writer.write(head)
-            filler = head if head.endswith(b"\r\n") else b"x" * 1000
-            with contextlib.suppress(ConnectionError):
-                for _ in range(2_000_000 // len(filler)):
-                    writer.write(filler)
-                    await writer.drain()
-                assert b" 431 " in await reader.readline()
-            await until(lambda: not door.listener.http.connections)
-            await serves_others(door)
-
-    run(scenario)
+async def test_a_head_beyond_the_limit_is_rejected(head: bytes) -> None:
+    async with worker() as door, raw(door) as (reader, writer):
+        if not head.startswith(b"GET"):
+            writer.write(b"GET /health HTTP/1.1\r\n")
+        writer.write(head)
+        filler = head if head.endswith(b"\r\n") else b"x" * 1000
+        with contextlib.suppress(ConnectionError):
+            for _ in range(2_000_000 // len(filler)):
+                writer.write(filler)
+                await writer.drain()
+            assert b" 431 " in await reader.readline()
+        await until(lambda: not door.listener.http.connections)
+        await serves_others(door)
 
 
-def test_a_usual_head_in_pieces_is_served() -> None:
-    async def scenario() -> None:
-        async with worker() as door, raw(door) as (reader, writer):
-            for _ in range(3):
-                for piece in (b"GET / HT", b"TP/1.1\r\nHo", b"st: here\r\n", b"\r\n"):
-                    writer.write(piece)
-                    await writer.drain()
-                    await asyncio.sleep(0)
-                assert b" 200 " in await reader.readline()
-                await reader.readuntil(b"hello")
-
-    run(scenario)
+async def test_a_usual_head_in_pieces_is_served() -> None:
+    async with worker() as door, raw(door) as (reader, writer):
+        for _ in range(3):
+            for piece in (b"GET / HT", b"TP/1.1\r\nHo", b"st: here\r\n", b"\r\n"):
+                writer.write(piece)
+                await writer.drain()
+                await asyncio.sleep(0)
+            assert b" 200 " in await reader.readline()
+            await reader.readuntil(b"hello")
 
 
 def test_a_body_that_trickles_in_is_aborted(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -111,61 +102,52 @@ def test_a_body_that_trickles_in_is_aborted(monkeypatch: pytest.MonkeyPatch) -> 
     asyncio.run(scenario())
 
 
-def test_connections_over_the_limit_are_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_connections_over_the_limit_are_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listener, "CONNECTIONS_MAX", 20)
 
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
-            await put(channel, b"k", b"v")
-            for _ in range(50):
-                await opened.enter_async_context(raw(door))
-            await until(lambda: len(door.listener.undecided) == 19)
-            assert (await get(channel, b"k")).kvs
-            assert door.listener.connections == 20
-
-    run(scenario)
+    async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
+        await put(channel, b"k", b"v")
+        for _ in range(50):
+            await opened.enter_async_context(raw(door))
+        await until(lambda: len(door.listener.undecided) == 19)
+        assert (await get(channel, b"k")).kvs
+        assert door.listener.connections == 20
 
 
-def test_streams_over_the_limit_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_streams_over_the_limit_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_connection, "STREAMS_MAX", 10)
 
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            method = channel.stream_stream("/grpc.health.v1.Health/Watch")
-            kept = [method(iter([b""])) for _ in range(10)]
-            for call in kept:
-                assert await call.read() == b"\x08\x01"
-            refused = method(iter([b""]))
-            assert await refused.code() in (grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL)  # as grpcio reads it
-            assert await refused.details() in (
-                errors.TOO_MANY_REQUESTS.text,
-                "Internal error from Core",
-            )  # grpcio's own
-            kept.pop().cancel()
-            await until(lambda: door.listener.grpc.streams == 9)
-            assert await method(iter([b""])).read() == b"\x08\x01"
-            await serves_others(door)
-        await until(lambda: door.listener.grpc.streams == 0)
-
-    run(scenario)
+    async with worker() as door, door.channel() as channel:
+        method = channel.stream_stream("/grpc.health.v1.Health/Watch")
+        kept = [method(iter([b""])) for _ in range(10)]
+        for call in kept:
+            assert await call.read() == b"\x08\x01"
+        refused = method(iter([b""]))
+        assert await refused.code() in (grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL)  # as grpcio reads it
+        assert await refused.details() in (
+            errors.TOO_MANY_REQUESTS.text,
+            "Internal error from Core",
+        )  # grpcio's own
+        kept.pop().cancel()
+        await until(lambda: door.listener.grpc.streams == 9)
+        assert await method(iter([b""])).read() == b"\x08\x01"
+        await serves_others(door)
+    await until(lambda: door.listener.grpc.streams == 0)
 
 
 @pytest.mark.parametrize("name", floods.NAMES)
-def test_a_flood_ends_its_own_connection_and_no_other(name: str) -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel, raw(door) as (reader, writer):
-            await put(channel, b"before", b"v")
-            with contextlib.suppress(ConnectionError):
-                for octets in floods.flood(name):
-                    writer.write(octets)
-                    await writer.drain()
-            with contextlib.suppress(ConnectionError):
-                while await reader.read(65_536):
-                    pass
-            await until(lambda: len(door.listener.grpc.connections) == 1)
-            assert (await get(channel, b"before")).kvs
-
-    run(scenario)
+async def test_a_flood_ends_its_own_connection_and_no_other(name: str) -> None:
+    async with worker() as door, door.channel() as channel, raw(door) as (reader, writer):
+        await put(channel, b"before", b"v")
+        with contextlib.suppress(ConnectionError):
+            for octets in floods.flood(name):
+                writer.write(octets)
+                await writer.drain()
+        with contextlib.suppress(ConnectionError):
+            while await reader.read(65_536):
+                pass
+        await until(lambda: len(door.listener.grpc.connections) == 1)
+        assert (await get(channel, b"before")).kvs
 
 
 def test_connections_that_use_too_much_memory_are_closed(
@@ -198,27 +180,24 @@ def test_connections_that_use_too_much_memory_are_closed(
     assert "closing the connection that holds most memory" in caplog.text
 
 
-def test_a_client_that_sends_requests_without_reading_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_client_that_sends_requests_without_reading_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_connection, "HOLD_BYTES", 100_000)
     monkeypatch.setattr(grpc_connection, "CALLS_BYTES_MAX", 1_000_000)
     key = rpc_pb2.RangeRequest(key=b"k").SerializeToString()
 
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel, raw(door) as (reader, writer):
-            await put(channel, b"k", b"v" * 70_000)
-            writer.write(frames.PREFACE + frames.settings({}))
-            with contextlib.suppress(ConnectionError):
-                for number in range(10_000):
-                    if number == 5:
-                        await until(lambda: any(one.queued_bytes > 100_000 for one in door.listener.grpc.connections))
-                    writer.write(floods.call(2 * number + 1, POST_RANGE, key))
-                    await writer.drain()
-                while await reader.read(65_536):
-                    pass
-            await until(lambda: len(door.listener.grpc.connections) == 1)
-            assert (await get(channel, b"k")).kvs
-
-    run(scenario)
+    async with worker() as door, door.channel() as channel, raw(door) as (reader, writer):
+        await put(channel, b"k", b"v" * 70_000)
+        writer.write(frames.PREFACE + frames.settings({}))
+        with contextlib.suppress(ConnectionError):
+            for number in range(10_000):
+                if number == 5:
+                    await until(lambda: any(one.queued_bytes > 100_000 for one in door.listener.grpc.connections))
+                writer.write(floods.call(2 * number + 1, POST_RANGE, key))
+                await writer.drain()
+            while await reader.read(65_536):
+                pass
+        await until(lambda: len(door.listener.grpc.connections) == 1)
+        assert (await get(channel, b"k")).kvs
 
 
 def test_endless_watchers_and_requests_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -291,20 +270,17 @@ def nested(depth: int) -> rpc_pb2.TxnRequest:
     return txn
 
 
-def test_the_depth_of_nested_transactions_is_limited() -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            for body in (floods.nested_txn(200), floods.nested_txn(50_000)):
-                code, _ = await failure(unary(channel, "/etcdserverpb.KV/Txn", body))
-                assert code in (errors.Code.INTERNAL, errors.Code.INVALID_ARGUMENT, errors.Code.UNKNOWN)
-            wide = rpc_pb2.TxnRequest(
-                success=[rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"%d" % n)) for n in range(20_000)]
-            )
-            refused = await failure(unary(channel, "/etcdserverpb.KV/Txn", wide))
-            assert refused[1] == errors.TOO_MANY_OPS.text
-            await serves_others(door)
-
-    run(scenario)
+async def test_the_depth_of_nested_transactions_is_limited() -> None:
+    async with worker() as door, door.channel() as channel:
+        for body in (floods.nested_txn(200), floods.nested_txn(50_000)):
+            code, _ = await failure(unary(channel, "/etcdserverpb.KV/Txn", body))
+            assert code in (errors.Code.INTERNAL, errors.Code.INVALID_ARGUMENT, errors.Code.UNKNOWN)
+        wide = rpc_pb2.TxnRequest(
+            success=[rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"%d" % n)) for n in range(20_000)]
+        )
+        refused = await failure(unary(channel, "/etcdserverpb.KV/Txn", wide))
+        assert refused[1] == errors.TOO_MANY_OPS.text
+        await serves_others(door)
 
 
 @pytest.mark.parametrize(
@@ -323,21 +299,18 @@ def test_hostile_json_is_a_bad_request(body: bytes) -> None:
     assert (answer.status_code, json.loads(answer.content)["code"]) == (400, 3)
 
 
-def test_calls_that_wait_for_their_token_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_calls_that_wait_for_their_token_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(callers, "WAITING_MAX", 10)
 
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel, door.channel() as other:
-            door.fake.say_auth(True, 5)
-            await until(lambda: door.calls.callers.state.enabled)
-            door.fake.holds = True
-            waiting = [asyncio.ensure_future(put(channel, b"k", b"v", metadata=(("token", "a.1"),))) for _ in range(10)]
-            await until(lambda: door.fake.held == 1)
-            refused = await failure(put(channel, b"k", b"v", metadata=(("token", "b.1"),)))
-            assert refused[1] == errors.TOO_MANY_REQUESTS.text
-            door.fake.release()
-            for call in waiting:
-                assert (await failure(call))[0] == grpc.StatusCode.UNAUTHENTICATED.value[0]
-            await put(other, b"k", b"v")
-
-    run(scenario)
+    async with worker() as door, door.channel() as channel, door.channel() as other:
+        door.fake.say_auth(True, 5)
+        await until(lambda: door.calls.callers.state.enabled)
+        door.fake.holds = True
+        waiting = [asyncio.ensure_future(put(channel, b"k", b"v", metadata=(("token", "a.1"),))) for _ in range(10)]
+        await until(lambda: door.fake.held == 1)
+        refused = await failure(put(channel, b"k", b"v", metadata=(("token", "b.1"),)))
+        assert refused[1] == errors.TOO_MANY_REQUESTS.text
+        door.fake.release()
+        for call in waiting:
+            assert (await failure(call))[0] == grpc.StatusCode.UNAUTHENTICATED.value[0]
+        await put(other, b"k", b"v")

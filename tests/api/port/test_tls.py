@@ -77,37 +77,31 @@ def causes(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.fields["error"] for record in caplog.records if record.msg == REFUSED]  # type: ignore[attr-defined]
 
 
-def test_grpc_and_http_share_the_port(authority: Authority) -> None:
-    async def scenario() -> None:
-        async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
-            large = b"v" * 1_000_000
-            assert (await put(one, b"foo", large)).header.revision == 2
-            assert (await get(one, b"foo")).kvs[0].value == large
-            async with httpx.AsyncClient(verify=authority.dialler()) as client:
-                for _ in range(2):
-                    answer = await client.get(f"https://{w.address}/")
-                    assert (answer.text, answer.http_version) == ("hello", "HTTP/1.1")
-                    assert answer.headers["scheme"] == "https"
-
-    run(scenario)
+async def test_grpc_and_http_share_the_port(authority: Authority) -> None:
+    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+        large = b"v" * 1_000_000
+        assert (await put(one, b"foo", large)).header.revision == 2
+        assert (await get(one, b"foo")).kvs[0].value == large
+        async with httpx.AsyncClient(verify=authority.dialler()) as client:
+            for _ in range(2):
+                answer = await client.get(f"https://{w.address}/")
+                assert (answer.text, answer.http_version) == ("hello", "HTTP/1.1")
+                assert answer.headers["scheme"] == "https"
 
 
-def test_alpn_prefers_h2_as_etcd_does(authority: Authority) -> None:
+async def test_alpn_prefers_h2_as_etcd_does(authority: Authority) -> None:
     def chosen(w: Worker, offered: list[str]) -> str | None:
         context = authority.dialler()
         context.set_alpn_protocols(offered)
         with dial(w, context) as connection:
             return connection.selected_alpn_protocol()
 
-    async def scenario() -> None:
-        async with worker(tls=make_port(authority)) as w:
-            for offered, expected in ((["h2"], "h2"), (["http/1.1", "h2"], "h2"), (["http/1.1"], "http/1.1")):
-                assert await asyncio.to_thread(chosen, w, offered) == expected
-
-    run(scenario)
+    async with worker(tls=make_port(authority)) as w:
+        for offered, expected in ((["h2"], "h2"), (["http/1.1", "h2"], "h2"), (["http/1.1"], "http/1.1")):
+            assert await asyncio.to_thread(chosen, w, offered) == expected
 
 
-def test_a_client_over_tls_may_ping_at_any_time(authority: Authority) -> None:
+async def test_a_client_over_tls_may_ping_at_any_time(authority: Authority) -> None:
     """jetcd pings idle connections every 30 s. etcd limits pings only without TLS."""
 
     def answered(w: Worker) -> set[int]:
@@ -122,17 +116,14 @@ def test_a_client_over_tls_may_ping_at_any_time(authority: Authority) -> None:
                     answer.read(int.from_bytes(head[:3], "big"))
         return set(kinds)
 
-    async def scenario() -> None:
-        async with worker(tls=make_port(authority)) as w:
-            kinds = await asyncio.to_thread(answered, w)
-            assert frames.PING in kinds
-            assert frames.GOAWAY not in kinds
-
-    run(scenario)
+    async with worker(tls=make_port(authority)) as w:
+        kinds = await asyncio.to_thread(answered, w)
+        assert frames.PING in kinds
+        assert frames.GOAWAY not in kinds
 
 
 @pytest.mark.parametrize(("client_cert_auth", "name"), [(True, "alice"), (False, "")])
-def test_calls_have_the_common_name_of_the_clients_certificate(
+async def test_calls_have_the_common_name_of_the_clients_certificate(
     authority: Authority, client_cert_auth: bool, name: str
 ) -> None:
     names: list[str] = []
@@ -141,17 +132,14 @@ def test_calls_have_the_common_name_of_the_clients_certificate(
         names.append(context.common_name)
         done(None, b"")
 
-    async def scenario() -> None:
-        cert, key, _ = authority.files("alice", Subject("alice"), Purpose.CLIENT)
-        port = mutual(authority) if client_cert_auth else make_port(authority, trusted_ca_file=str(authority.ca_file))
-        async with worker(tls=port) as w:
-            w.calls.routes["/etcdserverpb.KV/Compact"] = Route(who)
-            async with channel(w, authority, cert, key) as one:
-                for metadata in ((), (("token", "t"),)):
-                    await unary(one, "/etcdserverpb.KV/Compact", b"", metadata=metadata)
-        assert names == [name, name]
-
-    run(scenario)
+    cert, key, _ = authority.files("alice", Subject("alice"), Purpose.CLIENT)
+    port = mutual(authority) if client_cert_auth else make_port(authority, trusted_ca_file=str(authority.ca_file))
+    async with worker(tls=port) as w:
+        w.calls.routes["/etcdserverpb.KV/Compact"] = Route(who)
+        async with channel(w, authority, cert, key) as one:
+            for metadata in ((), (("token", "t"),)):
+                await unary(one, "/etcdserverpb.KV/Compact", b"", metadata=metadata)
+    assert names == [name, name]
 
 
 def test_bad_certificates_are_rejected_with_a_reason_and_others_served(
@@ -253,63 +241,54 @@ def test_a_client_without_a_handshake_is_disconnected(
     assert causes(caplog) == ["tls: handshake timeout"]
 
 
-def test_the_oldest_pending_handshake_is_dropped_for_a_new_client(
+async def test_the_oldest_pending_handshake_is_dropped_for_a_new_client(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(encrypted, "HANDSHAKES_MAX", 2)
     port = make_port(authority)
 
-    async def scenario() -> None:
-        async with worker(tls=port) as w:
-            host, _, number = w.address.rpartition(":")
-            silent = []
-            for count in (1, 2):
-                silent.append(await asyncio.open_connection(host, int(number)))
-                await until(lambda count=count: len(port.handshakes) == count)  # type: ignore[misc]
-            async with channel(w, authority) as one:
-                await put(one, b"k", b"v")
-            assert await silent[0][0].read() == b""
-            for _, writer in silent:
-                writer.close()
-
-    run(scenario)
+    async with worker(tls=port) as w:
+        host, _, number = w.address.rpartition(":")
+        silent = []
+        for count in (1, 2):
+            silent.append(await asyncio.open_connection(host, int(number)))
+            await until(lambda count=count: len(port.handshakes) == count)  # type: ignore[misc]
+        async with channel(w, authority) as one:
+            await put(one, b"k", b"v")
+        assert await silent[0][0].read() == b""
+        for _, writer in silent:
+            writer.close()
 
 
-def test_new_files_serve_new_connections_and_old_ones_stay(authority: Authority) -> None:
+async def test_new_files_serve_new_connections_and_old_ones_stay(authority: Authority) -> None:
     def serial(w: Worker) -> str:
         with dial(w, authority.dialler()) as connection:
             shown = connection.getpeercert()
             assert shown is not None
             return str(shown["serialNumber"])
 
-    async def scenario() -> None:
-        async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
-            await put(one, b"k", b"v")
-            before = await asyncio.to_thread(serial, w)
-            authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
-            assert await asyncio.to_thread(serial, w) != before
-            assert (await get(one, b"k")).kvs[0].value == b"v"
-
-    run(scenario)
+    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+        await put(one, b"k", b"v")
+        before = await asyncio.to_thread(serial, w)
+        authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
+        assert await asyncio.to_thread(serial, w) != before
+        assert (await get(one, b"k")).kvs[0].value == b"v"
 
 
-def test_a_new_ca_applies_to_the_next_client(authority: Authority, tmp_path: Path) -> None:
+async def test_a_new_ca_applies_to_the_next_client(authority: Authority, tmp_path: Path) -> None:
     successor = Authority(tmp_path, "new")
     old = authority.files("old", Subject("old"), Purpose.CLIENT)
     new = successor.files("new", Subject("new"), Purpose.CLIENT)
 
-    async def scenario() -> None:
-        async with worker(tls=mutual(authority)) as w:
-            assert "heard" in await asyncio.to_thread(refusal_of, w, authority.dialler(*old[:2]))
-            trusting = authority.dialler(*new[:2])  # of the server's certificate, which does not change
-            assert "unknown ca" in await asyncio.to_thread(refusal_of, w, trusting)
-            authority.ca_file.write_bytes(successor.ca_file.read_bytes())
-            assert "heard" in await asyncio.to_thread(refusal_of, w, trusting)
-
-    run(scenario)
+    async with worker(tls=mutual(authority)) as w:
+        assert "heard" in await asyncio.to_thread(refusal_of, w, authority.dialler(*old[:2]))
+        trusting = authority.dialler(*new[:2])  # of the server's certificate, which does not change
+        assert "unknown ca" in await asyncio.to_thread(refusal_of, w, trusting)
+        authority.ca_file.write_bytes(successor.ca_file.read_bytes())
+        assert "heard" in await asyncio.to_thread(refusal_of, w, trusting)
 
 
-def test_a_path_may_have_tls(authority: Authority, tmp_path: Path) -> None:
+async def test_a_path_may_have_tls(authority: Authority, tmp_path: Path) -> None:
     def ask(path: str) -> bytes:
         plain = socket.socket(socket.AF_UNIX)
         plain.connect(path)
@@ -320,22 +299,16 @@ def test_a_path_may_have_tls(authority: Authority, tmp_path: Path) -> None:
                 heard += data
             return heard
 
-    async def scenario() -> None:
-        path = tmp_path / "s"
-        async with worker(url=f"unixs://{path}", tls=make_port(authority)) as w:
-            assert w.address == str(path)
-            assert (await asyncio.to_thread(ask, w.address)).endswith(b"hello")
-
-    run(scenario)
+    path = tmp_path / "s"
+    async with worker(url=f"unixs://{path}", tls=make_port(authority)) as w:
+        assert w.address == str(path)
+        assert (await asyncio.to_thread(ask, w.address)).endswith(b"hello")
 
 
-def test_requests_of_a_client_that_does_not_read_are_not_read(authority: Authority) -> None:
-    async def scenario() -> None:
-        async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
-            await put(one, b"k", b"v" * 1_000_000)
-            reading = [asyncio.ensure_future(get(one, b"k")) for _ in range(40)]
-            await until(lambda: any(connection.queued_bytes for connection in w.listener.grpc.connections))
-            answers = await asyncio.gather(*reading)
-            assert all(len(answer.kvs[0].value) == 1_000_000 for answer in answers)
-
-    run(scenario)
+async def test_requests_of_a_client_that_does_not_read_are_not_read(authority: Authority) -> None:
+    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+        await put(one, b"k", b"v" * 1_000_000)
+        reading = [asyncio.ensure_future(get(one, b"k")) for _ in range(40)]
+        await until(lambda: any(connection.queued_bytes for connection in w.listener.grpc.connections))
+        answers = await asyncio.gather(*reading)
+        assert all(len(answer.kvs[0].value) == 1_000_000 for answer in answers)

@@ -10,7 +10,7 @@ from quorate.api.v3rpc.lease_commands import ANY_CALLER
 from quorate.wire import errors
 from quorate.wire.identity import UNCHECKED, Caller
 from quorate.wire.messages import COMMANDS_MAX, Op, commands_of
-from tests.api.worker import run, worker
+from tests.api.worker import worker
 
 ALICE = Caller("alice", 5).pack()
 HAS_KEYS = (errors.AUTH_OLD_REVISION, b"")
@@ -46,14 +46,11 @@ def test_the_second_answer_counts_only_if_the_lease_has_keys(answers, expected, 
 
 
 @pytest.mark.parametrize("before", [0, COMMANDS_MAX - 2, COMMANDS_MAX - 1])
-def test_both_commands_are_in_one_chunk(before: int) -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            ring = door.ring
-            for _ in range(before):
-                ring.add(ring.writes, Op.PUT, b"", lambda *_: None)
-            lease_commands.order(ring, Op.LEASE_KEEP_ALIVE, b"", lambda *_: None, None, ALICE)
-            last = ring.writes.open or ring.writes.full[-1]
-            assert [ANY_CALLER, ALICE] == [identity for _, identity, _ in commands_of(b"".join(last.commands))][-2:]
-
-    run(scenario)
+async def test_both_commands_are_in_one_chunk(before: int) -> None:
+    async with worker() as door:
+        ring = door.ring
+        for _ in range(before):
+            ring.add(ring.writes, Op.PUT, b"", lambda *_: None)
+        lease_commands.order(ring, Op.LEASE_KEEP_ALIVE, b"", lambda *_: None, None, ALICE)
+        last = ring.writes.open or ring.writes.full[-1]
+        assert [ANY_CALLER, ALICE] == [identity for _, identity, _ in commands_of(b"".join(last.commands))][-2:]

@@ -18,7 +18,7 @@ from quorate.wire import errors, levels, limits
 from quorate.wire.errors import EtcdError
 from quorate.wire.limits import Limit
 from quorate.wire.messages import ClusterOp
-from tests.consensus.process_cluster import Cluster, Node, cluster, run
+from tests.consensus.process_cluster import Cluster, Node, cluster
 
 
 async def members(node: Node) -> dict[int, rpc.Member]:
@@ -56,122 +56,107 @@ def new_url(whole: Cluster, name: str) -> str:
     return url
 
 
-def test_a_cluster_grows_from_one_to_three_and_shrinks_again() -> None:
-    async def scenario() -> None:
-        async with cluster(["a"]) as whole:
-            first = whole.nodes["a"]
-            await whole.led()
-            commands = whole.propose(first, 5)
-            response = await added(first, new_url(whole, "b"), is_learner=True)
-            assert response.member.isLearner
-            assert "" == response.member.name
-            second = join(whole, "b")
-            await until(lambda: second.bodies() == commands)
-            own = response.member.ID
-            promote = rpc.MemberPromoteRequest(ID=own).SerializeToString()
-            assert 0 == await outcome_after(first, ClusterOp.MEMBER_PROMOTE, promote, errors.LEARNER_NOT_READY)
-            assert not (await members(first))[own].isLearner
-            assert errors.MEMBER_NOT_LEARNER.id == (await first.call(ClusterOp.MEMBER_PROMOTE, promote))[0]
-            await until(lambda: not second.api.roles[-1].is_learner)
-            commands += whole.propose(second, 5)
-            await until(lambda: first.bodies() == second.bodies() == commands)
+async def test_a_cluster_grows_from_one_to_three_and_shrinks_again() -> None:
+    async with cluster(["a"]) as whole:
+        first = whole.nodes["a"]
+        await whole.led()
+        commands = whole.propose(first, 5)
+        response = await added(first, new_url(whole, "b"), is_learner=True)
+        assert response.member.isLearner
+        assert "" == response.member.name
+        second = join(whole, "b")
+        await until(lambda: second.bodies() == commands)
+        own = response.member.ID
+        promote = rpc.MemberPromoteRequest(ID=own).SerializeToString()
+        assert 0 == await outcome_after(first, ClusterOp.MEMBER_PROMOTE, promote, errors.LEARNER_NOT_READY)
+        assert not (await members(first))[own].isLearner
+        assert errors.MEMBER_NOT_LEARNER.id == (await first.call(ClusterOp.MEMBER_PROMOTE, promote))[0]
+        await until(lambda: not second.api.roles[-1].is_learner)
+        commands += whole.propose(second, 5)
+        await until(lambda: first.bodies() == second.bodies() == commands)
 
-            remove = rpc.MemberRemoveRequest(ID=own).SerializeToString()
-            assert 0 == await outcome_after(first, ClusterOp.MEMBER_REMOVE, remove, errors.UNHEALTHY)
-            assert own not in await members(first)
-            assert errors.MEMBER_NOT_FOUND.id == (await first.call(ClusterOp.MEMBER_REMOVE, remove))[0]
-            assert 1 == await asyncio.to_thread(second.join)
-            assert "the member has been permanently removed from the cluster" in second.log_text()
-            commands += whole.propose(first, 5)
-            await until(lambda: first.bodies() == commands)
-
-    run(scenario())
+        remove = rpc.MemberRemoveRequest(ID=own).SerializeToString()
+        assert 0 == await outcome_after(first, ClusterOp.MEMBER_REMOVE, remove, errors.UNHEALTHY)
+        assert own not in await members(first)
+        assert errors.MEMBER_NOT_FOUND.id == (await first.call(ClusterOp.MEMBER_REMOVE, remove))[0]
+        assert 1 == await asyncio.to_thread(second.join)
+        assert "the member has been permanently removed from the cluster" in second.log_text()
+        commands += whole.propose(first, 5)
+        await until(lambda: first.bodies() == commands)
 
 
-def test_a_second_voter_is_added_at_once_and_votes_after_its_start() -> None:
-    async def scenario() -> None:
-        async with cluster(["a"]) as whole:
-            first = whole.nodes["a"]
-            await whole.led()
-            own = (await added(first, new_url(whole, "b"))).member.ID
-            listed = await members(first)
-            assert [False, False] == [member.isLearner for member in listed.values()]
-            commands = whole.propose(first, 5)  # the absent member is not needed yet
-            await until(lambda: first.bodies() == commands)
-            third = rpc.MemberAddRequest(peerURLs=["http://127.0.0.1:1"]).SerializeToString()
-            outcome, _body = await first.call(ClusterOp.MEMBER_ADD, third)
-            assert errors.MEMBER_NOT_ENOUGH_STARTED.id == outcome
-            second = join(whole, "b")
-            await until(lambda: second.bodies() == commands)
-            await until(lambda: f'"member_id":"{own:x}"' in first.log_text().partition("gets its vote")[2])
-            commands += whole.propose(second, 5)
-            await until(lambda: first.bodies() == second.bodies() == commands)
-            assert 0 == await outcome_after(first, ClusterOp.MEMBER_ADD, third, errors.UNHEALTHY)
-            assert 3 == len(await members(second))
-
-    run(scenario())
+async def test_a_second_voter_is_added_at_once_and_votes_after_its_start() -> None:
+    async with cluster(["a"]) as whole:
+        first = whole.nodes["a"]
+        await whole.led()
+        own = (await added(first, new_url(whole, "b"))).member.ID
+        listed = await members(first)
+        assert [False, False] == [member.isLearner for member in listed.values()]
+        commands = whole.propose(first, 5)  # the absent member is not needed yet
+        await until(lambda: first.bodies() == commands)
+        third = rpc.MemberAddRequest(peerURLs=["http://127.0.0.1:1"]).SerializeToString()
+        outcome, _body = await first.call(ClusterOp.MEMBER_ADD, third)
+        assert errors.MEMBER_NOT_ENOUGH_STARTED.id == outcome
+        second = join(whole, "b")
+        await until(lambda: second.bodies() == commands)
+        await until(lambda: f'"member_id":"{own:x}"' in first.log_text().partition("gets its vote")[2])
+        commands += whole.propose(second, 5)
+        await until(lambda: first.bodies() == second.bodies() == commands)
+        assert 0 == await outcome_after(first, ClusterOp.MEMBER_ADD, third, errors.UNHEALTHY)
+        assert 3 == len(await members(second))
 
 
-def test_a_follower_forwards_a_membership_change_to_the_leader() -> None:
-    async def scenario() -> None:
-        async with cluster(["a", "b", "c"], strict_reconfig_check=False) as whole:
-            leader = await whole.led()
-            follower = next(node for node in whole.running if node is not leader)
-            response = await added(follower, new_url(whole, "d"), is_learner=True)
-            assert follower.api.roles[-1].member_id == response.header.member_id
-            newcomer = join(whole, "d")
-            await whole.led()
-            commands = whole.propose(newcomer, 5)
-            await whole.applied(commands)
-            assert newcomer.api.roles[-1].is_learner
-            move = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=["http://127.0.0.1:1"]).SerializeToString()
-            assert 0 == (await follower.call(ClusterOp.MEMBER_UPDATE, move))[0]
-            assert ["http://127.0.0.1:1"] == list((await members(leader))[response.member.ID].peerURLs)
-            taken = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=[whole.urls["a"]]).SerializeToString()
-            assert errors.PEER_URL_EXIST.id == (await follower.call(ClusterOp.MEMBER_UPDATE, taken))[0]
-
-    run(scenario())
+async def test_a_follower_forwards_a_membership_change_to_the_leader() -> None:
+    async with cluster(["a", "b", "c"], strict_reconfig_check=False) as whole:
+        leader = await whole.led()
+        follower = next(node for node in whole.running if node is not leader)
+        response = await added(follower, new_url(whole, "d"), is_learner=True)
+        assert follower.api.roles[-1].member_id == response.header.member_id
+        newcomer = join(whole, "d")
+        await whole.led()
+        commands = whole.propose(newcomer, 5)
+        await whole.applied(commands)
+        assert newcomer.api.roles[-1].is_learner
+        move = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=["http://127.0.0.1:1"]).SerializeToString()
+        assert 0 == (await follower.call(ClusterOp.MEMBER_UPDATE, move))[0]
+        assert ["http://127.0.0.1:1"] == list((await members(leader))[response.member.ID].peerURLs)
+        taken = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=[whole.urls["a"]]).SerializeToString()
+        assert errors.PEER_URL_EXIST.id == (await follower.call(ClusterOp.MEMBER_UPDATE, taken))[0]
 
 
-def test_a_follower_changes_limits_and_its_worker_has_them_before_the_answer() -> None:
-    async def scenario() -> None:
-        async with cluster(["a", "b"]) as whole:
-            leader = await whole.led()
-            (follower,) = (node for node in whole.running if node is not leader)
-            await until(lambda: follower.api.channel.opened)
-            raised = bytes((levels.LIMITS.level,))
-            assert 0 == await outcome_after(follower, ClusterOp.LEVEL, raised, errors.TOO_OLD_MEMBER)
+async def test_a_follower_changes_limits_and_its_worker_has_them_before_the_answer() -> None:
+    async with cluster(["a", "b"]) as whole:
+        leader = await whole.led()
+        (follower,) = (node for node in whole.running if node is not leader)
+        await until(lambda: follower.api.channel.opened)
+        raised = bytes((levels.LIMITS.level,))
+        assert 0 == await outcome_after(follower, ClusterOp.LEVEL, raised, errors.TOO_OLD_MEMBER)
 
-            async def change(user: str, limit: Limit) -> int:
-                return (await follower.call(ClusterOp.LIMIT, limits.pack({user: limit})))[0]
+        async def change(user: str, limit: Limit) -> int:
+            return (await follower.call(ClusterOp.LIMIT, limits.pack({user: limit})))[0]
 
-            assert errors.LIMIT_NOT_FOUND.id == await change("0", limits.NO_LIMIT)
-            users = [str(number) for number in range(limits.LIMITS_MAX)]
-            assert {0} == set(await asyncio.gather(*(change(user, Limit(1)) for user in users)))
-            assert errors.TOO_MANY_LIMITS.id == await change("one more", Limit(1))
-            assert 0 == await change("0", Limit(2))
-            assert dict.fromkeys(users, Limit(1)) | {"0": Limit(2)} == limits.unpack(follower.api.limits)
-
-    run(scenario())
+        assert errors.LIMIT_NOT_FOUND.id == await change("0", limits.NO_LIMIT)
+        users = [str(number) for number in range(limits.LIMITS_MAX)]
+        assert {0} == set(await asyncio.gather(*(change(user, Limit(1)) for user in users)))
+        assert errors.TOO_MANY_LIMITS.id == await change("one more", Limit(1))
+        assert 0 == await change("0", Limit(2))
+        assert dict.fromkeys(users, Limit(1)) | {"0": Limit(2)} == limits.unpack(follower.api.limits)
 
 
-def test_the_first_use_of_a_feature_raises_the_level_of_all_members_for_good() -> None:
-    async def scenario() -> None:
-        async with cluster(["a", "b", "c"]) as whole:
-            leader = await whole.led()
-            follower = next(node for node in whole.running if node is not leader)
-            raised = bytes((levels.KNOWN,))
-            await until(lambda: all(node.api.channel.opened for node in whole.running))
-            assert 0 == await outcome_after(follower, ClusterOp.LEVEL, raised, errors.TOO_OLD_MEMBER)
-            await until(lambda: all(node.api.roles[-1].level == levels.KNOWN for node in whole.running))
-            follower.end(signal.SIGKILL)
-            error_id, text = await leader.call(ClusterOp.LEVEL, bytes((levels.KNOWN + 1,)))
-            assert errors.TOO_OLD_MEMBER.id == error_id
-            assert b"too old for this call" in text
-            follower.start()
-            await until(lambda: bool(follower.api.roles) and follower.api.roles[-1].level == levels.KNOWN)
-
-    run(scenario())
+async def test_the_first_use_of_a_feature_raises_the_level_of_all_members_for_good() -> None:
+    async with cluster(["a", "b", "c"]) as whole:
+        leader = await whole.led()
+        follower = next(node for node in whole.running if node is not leader)
+        raised = bytes((levels.KNOWN,))
+        await until(lambda: all(node.api.channel.opened for node in whole.running))
+        assert 0 == await outcome_after(follower, ClusterOp.LEVEL, raised, errors.TOO_OLD_MEMBER)
+        await until(lambda: all(node.api.roles[-1].level == levels.KNOWN for node in whole.running))
+        follower.end(signal.SIGKILL)
+        error_id, text = await leader.call(ClusterOp.LEVEL, bytes((levels.KNOWN + 1,)))
+        assert errors.TOO_OLD_MEMBER.id == error_id
+        assert b"too old for this call" in text
+        follower.start()
+        await until(lambda: bool(follower.api.roles) and follower.api.roles[-1].level == levels.KNOWN)
 
 
 async def written_beyond_the_log(whole: Cluster, member: Node) -> list[bytes]:
@@ -188,96 +173,80 @@ async def written_beyond_the_log(whole: Cluster, member: Node) -> list[bytes]:
     return commands
 
 
-def test_a_member_that_joins_late_gets_a_snapshot() -> None:
-    async def scenario() -> None:
-        async with cluster(["a"]) as whole:
-            first = whole.nodes["a"]
-            commands = await written_beyond_the_log(whole, first)
-            await added(first, new_url(whole, "b"), is_learner=True)
-            second = join(whole, "b")
-            await until(lambda: second.storage is not None and second.storage.installed)
-            second.end(signal.SIGKILL)  # before storage could install it: the order is repeated
-            second.start()
-            await until(lambda: second.storage is not None and second.storage.installed)
-            second.install_image()
-            await until(lambda: second.bodies() == commands)
-
-    run(scenario())
+async def test_a_member_that_joins_late_gets_a_snapshot() -> None:
+    async with cluster(["a"]) as whole:
+        first = whole.nodes["a"]
+        commands = await written_beyond_the_log(whole, first)
+        await added(first, new_url(whole, "b"), is_learner=True)
+        second = join(whole, "b")
+        await until(lambda: second.storage is not None and second.storage.installed)
+        second.end(signal.SIGKILL)  # before storage could install it: the order is repeated
+        second.start()
+        await until(lambda: second.storage is not None and second.storage.installed)
+        second.install_image()
+        await until(lambda: second.bodies() == commands)
 
 
 @pytest.mark.parametrize("lag", [1, 3])
-def test_changes_of_the_membership_behind_a_snapshot_do_not_delay_it(lag: int) -> None:
-    async def scenario() -> None:
-        async with cluster(["a"]) as whole:
-            first = whole.nodes["a"]
-            commands = await written_beyond_the_log(whole, first)
-            assert first.storage is not None
-            first.storage.image_lag = lag
-            await added(first, new_url(whole, "b"), is_learner=True)
-            second = join(whole, "b")
-            await until(lambda: second.storage is not None and bool(second.storage.installed))
-            second.install_image()
-            await until(lambda: second.bodies() == commands)
-
-    run(scenario())
+async def test_changes_of_the_membership_behind_a_snapshot_do_not_delay_it(lag: int) -> None:
+    async with cluster(["a"]) as whole:
+        first = whole.nodes["a"]
+        commands = await written_beyond_the_log(whole, first)
+        assert first.storage is not None
+        first.storage.image_lag = lag
+        await added(first, new_url(whole, "b"), is_learner=True)
+        second = join(whole, "b")
+        await until(lambda: second.storage is not None and bool(second.storage.installed))
+        second.install_image()
+        await until(lambda: second.bodies() == commands)
 
 
-def test_members_of_two_clusters_do_not_mix() -> None:
-    async def scenario() -> None:
-        async with cluster(["a", "b"]) as whole:
-            await whole.led()
-            stranger = whole.nodes["b"]
-            stranger.end(signal.SIGKILL)
-            other = whole.add("x", {"x": whole.urls["b"], "a": whole.urls["a"]}, initial_cluster_token="other")
-            other.start()
-            await until(lambda: "cluster ID mismatch" in whole.nodes["a"].log_text())
-            await until(lambda: "412 Precondition Failed: cluster ID mismatch" in other.log_text())
-
-    run(scenario())
+async def test_members_of_two_clusters_do_not_mix() -> None:
+    async with cluster(["a", "b"]) as whole:
+        await whole.led()
+        stranger = whole.nodes["b"]
+        stranger.end(signal.SIGKILL)
+        other = whole.add("x", {"x": whole.urls["b"], "a": whole.urls["a"]}, initial_cluster_token="other")
+        other.start()
+        await until(lambda: "cluster ID mismatch" in whole.nodes["a"].log_text())
+        await until(lambda: "412 Precondition Failed: cluster ID mismatch" in other.log_text())
 
 
-def test_members_speak_tls(tmp_path: Path) -> None:
+async def test_members_speak_tls(tmp_path: Path) -> None:
     certificate, key = tmp_path / "cert.pem", tmp_path / "key.pem"
     certificates.write(certificates.self_signed(["127.0.0.1"], 1), certificate, key)
 
-    async def scenario() -> None:
-        files = {"peer_cert_file": str(certificate), "peer_key_file": str(key)}
-        files["peer_trusted_ca_file"] = str(certificate)
-        async with cluster(["a", "b", "c"], "https", **files) as whole:
-            leader = await whole.led()
-            commands = whole.propose(leader, 50, size=50_000)
-            await whole.applied(commands)
-            leader.end(signal.SIGKILL)
-            leader = await whole.led()
-            commands = whole.propose(leader, 50)
-            await whole.applied(commands)
-
-    run(scenario())
+    files = {"peer_cert_file": str(certificate), "peer_key_file": str(key)}
+    files["peer_trusted_ca_file"] = str(certificate)
+    async with cluster(["a", "b", "c"], "https", **files) as whole:
+        leader = await whole.led()
+        commands = whole.propose(leader, 50, size=50_000)
+        await whole.applied(commands)
+        leader.end(signal.SIGKILL)
+        leader = await whole.led()
+        commands = whole.propose(leader, 50)
+        await whole.applied(commands)
 
 
-def test_a_wiped_member_that_joins_gets_a_new_id() -> None:
+async def test_a_wiped_member_that_joins_gets_a_new_id() -> None:
     """With its old id, it could vote a second time, and lost writes would count as acknowledged by it."""
-
-    async def scenario() -> None:
-        async with cluster(["a", "b", "c"]) as whole:
-            leader = await whole.led()
-            commands = whole.propose(leader, 20)
-            await whole.applied(commands)
+    async with cluster(["a", "b", "c"]) as whole:
+        leader = await whole.led()
+        commands = whole.propose(leader, 20)
+        await whole.applied(commands)
+        listed = await members(leader)
+        while not all(member.clientURLs for member in listed.values()):
             listed = await members(leader)
-            while not all(member.clientURLs for member in listed.values()):
-                listed = await members(leader)
-            wiped = next(node for node in whole.running if node is not leader)
-            own = wiped.api.roles[-1].member_id
-            wiped.end(signal.SIGKILL)
-            shutil.rmtree(wiped.directory / "data")
-            wiped.state.clear()
-            wiped.durable_index = 0
-            wiped.config = replace(wiped.config, initial_cluster_state="existing")
-            wiped.start()
-            await until(lambda: wiped.bodies() == commands)
-            listed = await members(leader)
-            assert own not in listed
-            assert len(listed) == 3
-            await until(lambda: not wiped.api.roles[-1].is_learner)
-
-    run(scenario())
+        wiped = next(node for node in whole.running if node is not leader)
+        own = wiped.api.roles[-1].member_id
+        wiped.end(signal.SIGKILL)
+        shutil.rmtree(wiped.directory / "data")
+        wiped.state.clear()
+        wiped.durable_index = 0
+        wiped.config = replace(wiped.config, initial_cluster_state="existing")
+        wiped.start()
+        await until(lambda: wiped.bodies() == commands)
+        listed = await members(leader)
+        assert own not in listed
+        assert len(listed) == 3
+        await until(lambda: not wiped.api.roles[-1].is_learner)

@@ -11,7 +11,6 @@ import pytest
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.loss_mark import MARK
 from quorate.consensus.log.wal_format import DamagedLog
-from quorate.consensus.loop.driver import Driver
 from quorate.consensus.members.membership import Member
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState, Heartbeat
 from quorate.consensus.recovery.lost_log import Hooks
@@ -19,7 +18,7 @@ from quorate.consensus.recovery.replacement import Claim, Grant
 from quorate.consensus.start import bootstrap
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from tests.consensus.local_member import SEGMENT_BYTES, config_for, member, nobody, run
+from tests.consensus.local_member import SEGMENT_BYTES, config_for, member, nobody
 
 TWO = "default=http://localhost:2380,other=http://localhost:1"
 
@@ -32,20 +31,14 @@ def marked(tmp_path: Path, **settings: Any) -> Config:
     return config
 
 
-def test_a_heartbeat_that_proves_a_loss_marks_the_log(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path, initial_cluster=TWO) as driver:
-            heard_by(driver)
-            assert isinstance(driver.failure.exception(), DamagedLog)
-            with pytest.raises(DamagedLog, match="this member acknowledged entry 7, and its log ends at 0"):
-                loss_mark.check_mark(driver.wal.directory)
-
-    def heard_by(driver: Driver) -> None:
+async def test_a_heartbeat_that_proves_a_loss_marks_the_log(tmp_path: Path) -> None:
+    async with member(tmp_path, initial_cluster=TWO) as driver:
         (other,) = driver.membership.members.keys() - {driver.member_id}
         driver.enqueue([Heartbeat(other, driver.member_id, 1, 7, 0)])
         driver.turn()
-
-    run(scenario())
+        assert isinstance(driver.failure.exception(), DamagedLog)
+        with pytest.raises(DamagedLog, match="this member acknowledged entry 7, and its log ends at 0"):
+            loss_mark.check_mark(driver.wal.directory)
 
 
 def test_a_marked_log_is_not_used_again(tmp_path: Path) -> None:

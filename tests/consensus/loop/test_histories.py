@@ -17,7 +17,7 @@ from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
 from quorate.wire.messages import STORAGE_POSITION, Kind
 from quorate.wire.sockets import Channel, Message
-from tests.consensus.local_member import member, run
+from tests.consensus.local_member import member
 from tests.consensus.raft.cores import make_core
 
 TWO = "default=http://localhost:2380,other=http://localhost:1"
@@ -66,57 +66,48 @@ class PlacedStorage(FakeStorage):
             super().take(channel, message)
 
 
-def test_a_database_of_another_history_is_set_aside(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        loop = asyncio.get_running_loop()
-        async with member(tmp_path) as driver:
-            storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-            with closing(storage, api):
-                for neighbour in (storage, api):
-                    neighbour.attach(loop)
-                await until(lambda: api.channel.opened)
-                api.propose(b"a")
-                await grown(storage.state, 1)
-                index = storage.state[0].index
-            other = PlacedStorage(tmp_path, [], index, 77)
-            with closing(other):
-                other.attach(loop)
-                await until(lambda: other.disowned)
-                assert f"{index} of term 77" in other.disowned[0]
-                assert not driver.stream.is_open
-            anew = PlacedStorage(tmp_path, [], 0, 0)
-            with closing(anew):
-                anew.attach(loop)
-                await grown(anew.state, 1)
-
-    run(scenario())
+async def test_a_database_of_another_history_is_set_aside(tmp_path: Path) -> None:
+    loop = asyncio.get_running_loop()
+    async with member(tmp_path) as driver:
+        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
+        with closing(storage, api):
+            for neighbour in (storage, api):
+                neighbour.attach(loop)
+            await until(lambda: api.channel.opened)
+            api.propose(b"a")
+            await grown(storage.state, 1)
+            index = storage.state[0].index
+        other = PlacedStorage(tmp_path, [], index, 77)
+        with closing(other):
+            other.attach(loop)
+            await until(lambda: other.disowned)
+            assert f"{index} of term 77" in other.disowned[0]
+            assert not driver.stream.is_open
+        anew = PlacedStorage(tmp_path, [], 0, 0)
+        with closing(anew):
+            anew.attach(loop)
+            await grown(anew.state, 1)
 
 
-def test_a_single_member_with_a_foreign_database_ends_with_one_sentence(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            storage = PlacedStorage(tmp_path, [], 1000, 1)
-            with closing(storage):
-                storage.attach(asyncio.get_running_loop())
-                with pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"):
-                    await asyncio.wait_for(driver.failure, 10)
-
-    run(scenario())
+async def test_a_single_member_with_a_foreign_database_ends_with_one_sentence(tmp_path: Path) -> None:
+    async with member(tmp_path) as driver:
+        storage = PlacedStorage(tmp_path, [], 1000, 1)
+        with closing(storage):
+            storage.attach(asyncio.get_running_loop())
+            with pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"):
+                await asyncio.wait_for(driver.failure, 10)
 
 
-def test_a_log_without_entries_that_storage_applied_is_marked(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path, initial_cluster=TWO):
-            pass
-        async with member(tmp_path, initial_cluster=TWO) as driver:
-            storage = PlacedStorage(tmp_path, [], 1000, 1)
-            with closing(storage):
-                storage.attach(asyncio.get_running_loop())
-                with pytest.raises(DamagedLog, match="storage has applied entry 1000 of term 1, and the log ends at 0"):
-                    await asyncio.wait_for(driver.failure, 10)
-            assert (driver.wal.directory / MARK).exists()
-
-    run(scenario())
+async def test_a_log_without_entries_that_storage_applied_is_marked(tmp_path: Path) -> None:
+    async with member(tmp_path, initial_cluster=TWO):
+        pass
+    async with member(tmp_path, initial_cluster=TWO) as driver:
+        storage = PlacedStorage(tmp_path, [], 1000, 1)
+        with closing(storage):
+            storage.attach(asyncio.get_running_loop())
+            with pytest.raises(DamagedLog, match="storage has applied entry 1000 of term 1, and the log ends at 0"):
+                await asyncio.wait_for(driver.failure, 10)
+        assert (driver.wal.directory / MARK).exists()
 
 
 class NamedStorage(PlacedStorage):
@@ -132,29 +123,28 @@ class NamedStorage(PlacedStorage):
 
 @pytest.mark.parametrize("witness", ["none", "the same", "another", "of a restore"])
 @pytest.mark.parametrize("cluster", ["none", "the same", "another"])
-def test_a_database_at_an_entry_of_this_log_needs_its_lineage_too(tmp_path: Path, cluster: str, witness: str) -> None:
-    async def scenario() -> None:
-        loop = asyncio.get_running_loop()
-        async with member(tmp_path) as driver:
-            first, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-            with closing(first, api):
-                for neighbour in (first, api):
-                    neighbour.attach(loop)
-                await until(lambda: api.channel.opened)
-                api.propose(b"a")
-                await grown(first.state, 1)
-            index, own = first.state[0].index, driver.membership.cluster_id
-            checksum = checksum_of(driver.core.payload_at(index))
-            checksums = {"the same": checksum, "another": checksum ^ 1, "of a restore": NO_ENTRY}
-            lineage = Lineage(
-                {"none": 0, "the same": own, "another": own ^ 1}[cluster],
-                *((index, checksums[witness]) if witness in checksums else ()),
-            )
-            storage = NamedStorage(tmp_path, index, driver.core.term_at(index), lineage)
-            with closing(storage):
-                storage.attach(loop)
-                await until(lambda: storage.disowned or storage.starts)
-                is_own = cluster != "another" and witness in ("none", "the same")
-                assert (is_own, not is_own) == (bool(storage.starts), bool(storage.disowned))
-
-    run(scenario())
+async def test_a_database_at_an_entry_of_this_log_needs_its_lineage_too(
+    tmp_path: Path, cluster: str, witness: str
+) -> None:
+    loop = asyncio.get_running_loop()
+    async with member(tmp_path) as driver:
+        first, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
+        with closing(first, api):
+            for neighbour in (first, api):
+                neighbour.attach(loop)
+            await until(lambda: api.channel.opened)
+            api.propose(b"a")
+            await grown(first.state, 1)
+        index, own = first.state[0].index, driver.membership.cluster_id
+        checksum = checksum_of(driver.core.payload_at(index))
+        checksums = {"the same": checksum, "another": checksum ^ 1, "of a restore": NO_ENTRY}
+        lineage = Lineage(
+            {"none": 0, "the same": own, "another": own ^ 1}[cluster],
+            *((index, checksums[witness]) if witness in checksums else ()),
+        )
+        storage = NamedStorage(tmp_path, index, driver.core.term_at(index), lineage)
+        with closing(storage):
+            storage.attach(loop)
+            await until(lambda: storage.disowned or storage.starts)
+            is_own = cluster != "another" and witness in ("none", "the same")
+            assert (is_own, not is_own) == (bool(storage.starts), bool(storage.disowned))

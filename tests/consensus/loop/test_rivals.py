@@ -8,7 +8,7 @@ from quorate.consensus.loop.rivals import Origin, Rivals
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.handshake import URGENT, Hello, pack_hello, parse_hello, parse_request
 from quorate.consensus.raft.messages import ConfState
-from tests.consensus.local_member import member, run
+from tests.consensus.local_member import member
 
 ALONE = replace(Membership.founded([Member(1, ("http://m1:2380",))]), removed=frozenset({2}))
 WITH_LEARNER = replace(ALONE, members={**ALONE.members, 3: Member(3, ("http://m3:2380",), is_learner=True)})
@@ -63,10 +63,9 @@ def test_a_history_that_had_another_member_is_kept(hello: Hello) -> None:
 
 
 @pytest.mark.parametrize("roster", [[], ["http://localhost:2380"]])
-def test_only_a_founder_that_has_asked_nobody_yields_to_a_stray_member_of_another_cluster(tmp_path, roster) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path, roster=roster) as driver:
-            evidence = driver.other_history_in(replace(FOREIGN, has_other_leader=False))
-            assert (evidence is None) == bool(roster)
-
-    run(scenario())
+async def test_only_a_founder_that_has_asked_nobody_yields_to_a_stray_member_of_another_cluster(
+    tmp_path, roster
+) -> None:
+    async with member(tmp_path, roster=roster) as driver:
+        evidence = driver.other_history_in(replace(FOREIGN, has_other_leader=False))
+        assert (evidence is None) == bool(roster)

@@ -44,7 +44,7 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.consensus.raft.progress import Progress
-from tests.consensus.local_member import member, run
+from tests.consensus.local_member import member
 
 
 def test_only_received_snapshots_up_to_the_applied_index_are_deleted(tmp_path: Path) -> None:
@@ -55,110 +55,92 @@ def test_only_received_snapshots_up_to_the_applied_index_are_deleted(tmp_path: P
     assert {made, received_path(tmp_path, 10)} == set(tmp_path.iterdir())
 
 
-def test_a_new_snapshot_at_the_same_index_is_kept_when_the_old_one_goes(
+async def test_a_new_snapshot_at_the_same_index_is_kept_when_the_old_one_goes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            snapshots = driver.snapshots
-            await until(lambda: driver.seen_index >= 1)
-            path = tmp_path / f"{1:016x}.image.db"
-            path.write_bytes(b"image")
-            snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
-            with monkeypatch.context() as patch:
-                patch.setattr(snapshots, "_stream", SimpleNamespace(incarnation=7))
-                snapshots._requested_of = 7  # storage writes another snapshot under the same name
-                snapshots.tick(1e9)
-            snapshots.on_snapshot_ready(1, 1, str(path))
-            assert path.read_bytes() == b"image"
-            path.unlink()
-            snapshots.on_snapshot_ready(1, 1, str(path))  # the file no longer exists: the snapshot is requested again
-            assert not driver.failure.done()
-
-    run(scenario())
-
-
-def test_an_old_snapshot_is_dropped_if_storage_ends_before_the_next_one(tmp_path: Path) -> None:
-    """Otherwise the old snapshot and the log behind it would be kept for ever."""
-
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            snapshots = driver.snapshots
-            path = tmp_path / f"{1:016x}.image.db"
-            path.write_bytes(b"image")
-            snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
-            snapshots._requested_of = 7  # the name now belongs to another snapshot
+    async with member(tmp_path) as driver:
+        snapshots = driver.snapshots
+        await until(lambda: driver.seen_index >= 1)
+        path = tmp_path / f"{1:016x}.image.db"
+        path.write_bytes(b"image")
+        snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+        with monkeypatch.context() as patch:
+            patch.setattr(snapshots, "_stream", SimpleNamespace(incarnation=7))
+            snapshots._requested_of = 7  # storage writes another snapshot under the same name
             snapshots.tick(1e9)
-            assert not path.exists()
-            assert snapshots.held_index() is None
+        snapshots.on_snapshot_ready(1, 1, str(path))
+        assert path.read_bytes() == b"image"
+        path.unlink()
+        snapshots.on_snapshot_ready(1, 1, str(path))  # the file no longer exists: the snapshot is requested again
+        assert not driver.failure.done()
 
-    run(scenario())
+
+async def test_an_old_snapshot_is_dropped_if_storage_ends_before_the_next_one(tmp_path: Path) -> None:
+    """Otherwise the old snapshot and the log behind it would be kept for ever."""
+    async with member(tmp_path) as driver:
+        snapshots = driver.snapshots
+        path = tmp_path / f"{1:016x}.image.db"
+        path.write_bytes(b"image")
+        snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+        snapshots._requested_of = 7  # the name now belongs to another snapshot
+        snapshots.tick(1e9)
+        assert not path.exists()
+        assert snapshots.held_index() is None
 
 
-def test_a_snapshot_requested_before_storage_connects_is_requested_again(
+async def test_a_snapshot_requested_before_storage_connects_is_requested_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            loop = asyncio.get_running_loop()
-            snapshots = driver.snapshots
-            later: list[tuple[object, ...]] = []
-            with monkeypatch.context() as patch:
-                patch.setattr(loop, "call_later", lambda *call: later.append(call))
-                snapshots.send(5)
-            assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
-
-    run(scenario())
+    async with member(tmp_path) as driver:
+        loop = asyncio.get_running_loop()
+        snapshots = driver.snapshots
+        later: list[tuple[object, ...]] = []
+        with monkeypatch.context() as patch:
+            patch.setattr(loop, "call_later", lambda *call: later.append(call))
+            snapshots.send(5)
+        assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
 
 
 @pytest.mark.parametrize("is_first_request", [True, False])
-def test_a_request_in_the_middle_of_a_restart_of_storage_is_not_lost(tmp_path, monkeypatch, is_first_request) -> None:
+async def test_a_request_in_the_middle_of_a_restart_of_storage_is_not_lost(
+    tmp_path, monkeypatch, is_first_request
+) -> None:
     """The channel knows the new storage after its first greeting, and drops what is sent until the second."""
-
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            snapshots, channel = driver.snapshots, driver.stream.channel
-            received = []
-            monkeypatch.setattr(
-                channel, "send", lambda kind: received.append(channel.opened and channel.peer_incarnation)
-            )
-            driver.stream.is_open = channel.opened = True
-            channel.peer_incarnation = 7
-            if not is_first_request:
-                snapshots.send(5)
-            channel.opened, channel.peer_incarnation = False, 9
-            snapshots.send(5) if is_first_request else snapshots.tick(0.0)
-            channel.opened = True
-            snapshots.send(5)  # Raft's next attempt
-            assert 9 in received
-
-    run(scenario())
+    async with member(tmp_path) as driver:
+        snapshots, channel = driver.snapshots, driver.stream.channel
+        received = []
+        monkeypatch.setattr(channel, "send", lambda kind: received.append(channel.opened and channel.peer_incarnation))
+        driver.stream.is_open = channel.opened = True
+        channel.peer_incarnation = 7
+        if not is_first_request:
+            snapshots.send(5)
+        channel.opened, channel.peer_incarnation = False, 9
+        snapshots.send(5) if is_first_request else snapshots.tick(0.0)
+        channel.opened = True
+        snapshots.send(5)  # Raft's next attempt
+        assert 9 in received
 
 
-def test_a_snapshot_older_than_the_members_log_is_not_sent_again(
+async def test_a_snapshot_older_than_the_members_log_is_not_sent_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The member would reject it and request it again, for as long as the snapshot exists."""
+    async with member(tmp_path) as driver:
+        snapshots = driver.snapshots
+        snapshots._snapshot = Snapshot(6, 1, tmp_path / "6.image.db", driver.membership, time.monotonic(), 5)
+        sent: list[int] = []
+        asked: list[bool] = []
+        monkeypatch.setattr(snapshots, "_start_streams", lambda image: sent.append(image.index))
 
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            snapshots = driver.snapshots
-            snapshots._snapshot = Snapshot(6, 1, tmp_path / "6.image.db", driver.membership, time.monotonic(), 5)
-            sent: list[int] = []
-            asked: list[bool] = []
-            monkeypatch.setattr(snapshots, "_start_streams", lambda image: sent.append(image.index))
+        def request_snapshot() -> bool:
+            asked.append(True)
+            return True
 
-            def request_snapshot() -> bool:
-                asked.append(True)
-                return True
-
-            monkeypatch.setattr(driver.stream, "request_snapshot", request_snapshot)
-            snapshots.send(5, 6)
-            assert ([6], []) == (sent, asked)
-            snapshots.send(5, 7)
-            assert ([6], [True]) == (sent, asked)
-
-    run(scenario())
+        monkeypatch.setattr(driver.stream, "request_snapshot", request_snapshot)
+        snapshots.send(5, 6)
+        assert ([6], []) == (sent, asked)
+        snapshots.send(5, 7)
+        assert ([6], [True]) == (sent, asked)
 
 
 def test_the_log_behind_a_snapshot_is_kept_until_the_member_has_caught_up(tmp_path: Path) -> None:
@@ -194,36 +176,30 @@ def image_of(driver: Driver, path: Path) -> Snapshot:
     return Snapshot(1, 1, path, driver.membership, 0.0, 5)
 
 
-def test_a_voter_needed_for_its_own_addition_gets_a_snapshot(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            await until(lambda: driver.core.role is RaftRole.LEADER and driver.core.commit_index > 0)
-            newcomer = Member(5, ("http://localhost:1",))
-            change = [ConfChange(ConfChangeKind.ADD_VOTER, 5)]
-            assert driver.core.propose_conf_change(change, pack_newcomer(newcomer)) is None
-            driver.turn()
-            assert 5 not in driver.membership.members  # without this member, nothing can be committed
-            snapshots = driver.snapshots
+async def test_a_voter_needed_for_its_own_addition_gets_a_snapshot(tmp_path: Path) -> None:
+    async with member(tmp_path) as driver:
+        await until(lambda: driver.core.role is RaftRole.LEADER and driver.core.commit_index > 0)
+        newcomer = Member(5, ("http://localhost:1",))
+        change = [ConfChange(ConfChangeKind.ADD_VOTER, 5)]
+        assert driver.core.propose_conf_change(change, pack_newcomer(newcomer)) is None
+        driver.turn()
+        assert 5 not in driver.membership.members  # without this member, nothing can be committed
+        snapshots = driver.snapshots
+        snapshots._targets.add(5)
+        snapshots._start_streams(image_of(driver, tmp_path / "image"))
+        assert [receiver for receiver, _ in driver.network.transfers] == [newcomer]
+
+
+async def test_sending_a_snapshot_to_an_unknown_member_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with member(tmp_path) as driver:
+        loop = asyncio.get_running_loop()
+        snapshots = driver.snapshots
+        later: list[tuple[object, ...]] = []
+        with monkeypatch.context() as patch:
+            patch.setattr(loop, "call_later", lambda *call: later.append(call))
             snapshots._targets.add(5)
             snapshots._start_streams(image_of(driver, tmp_path / "image"))
-            assert [receiver for receiver, _ in driver.network.transfers] == [newcomer]
-
-    run(scenario())
-
-
-def test_sending_a_snapshot_to_an_unknown_member_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            loop = asyncio.get_running_loop()
-            snapshots = driver.snapshots
-            later: list[tuple[object, ...]] = []
-            with monkeypatch.context() as patch:
-                patch.setattr(loop, "call_later", lambda *call: later.append(call))
-                snapshots._targets.add(5)
-                snapshots._start_streams(image_of(driver, tmp_path / "image"))
-            assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
-
-    run(scenario())
+        assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
 
 
 @dataclass
@@ -254,36 +230,32 @@ class Frames:
 
 
 @pytest.mark.parametrize("name", ["fdatasync", "fsync"])
-def test_a_snapshot_with_a_failed_disk_write_is_not_installed(
+async def test_a_snapshot_with_a_failed_disk_write_is_not_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """The kernel reports a failed write only once. The last sync of the file succeeds all the same."""
+    async with member(tmp_path) as driver:
+        directory = tmp_path / "images"
+        directory.mkdir()
+        snapshots = SnapshotReceiver(asyncio.get_running_loop(), directory, driver.install_snapshot)
+        frames = Frames((b"a" * 100, b"b" * 100), driver.membership, [])
+        hello = Hello(SNAPSHOT, driver.membership.cluster_id, 2, 1)
+        failures = [OSError(errno.EIO, "Input/output error")]
+        real: Callable[[int], None] = getattr(os, name)
 
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            directory = tmp_path / "images"
-            directory.mkdir()
-            snapshots = SnapshotReceiver(asyncio.get_running_loop(), directory, driver.install_snapshot)
-            frames = Frames((b"a" * 100, b"b" * 100), driver.membership, [])
-            hello = Hello(SNAPSHOT, driver.membership.cluster_id, 2, 1)
-            failures = [OSError(errno.EIO, "Input/output error")]
-            real: Callable[[int], None] = getattr(os, name)
+        def sync(descriptor: int) -> None:
+            if failures and Path(f"/proc/self/fd/{descriptor}").readlink().suffix == ".part":
+                raise failures.pop()
+            real(descriptor)
 
-            def sync(descriptor: int) -> None:
-                if failures and Path(f"/proc/self/fd/{descriptor}").readlink().suffix == ".part":
-                    raise failures.pop()
-                real(descriptor)
-
-            with monkeypatch.context() as patch:
-                patch.setattr(snapshot_transfer, "SYNC_BYTES", 50)
-                patch.setattr(os, name, sync)
-                with pytest.raises(OSError, match=r"No such file|Input/output"):
-                    await asyncio.to_thread(snapshots._receive_file, cast("Any", frames), hello)
-            assert not failures
-            assert not list(directory.iterdir())
-            assert all(isinstance(message, SnapshotAck) and message.offset < 200 for message in frames.sent)
-
-    run(scenario())
+        with monkeypatch.context() as patch:
+            patch.setattr(snapshot_transfer, "SYNC_BYTES", 50)
+            patch.setattr(os, name, sync)
+            with pytest.raises(OSError, match=r"No such file|Input/output"):
+                await asyncio.to_thread(snapshots._receive_file, cast("Any", frames), hello)
+        assert not failures
+        assert not list(directory.iterdir())
+        assert all(isinstance(message, SnapshotAck) and message.offset < 200 for message in frames.sent)
 
 
 def pinned(directory: Path, progress: dict[int, Progress], indexes: dict[int, int]) -> SnapshotSender:

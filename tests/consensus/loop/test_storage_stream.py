@@ -7,12 +7,13 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import uvloop
 
 from harness.deadlines import until
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.versions import CLUSTER_VERSION
-from tests.consensus.local_member import bodies, is_led, member, put, run
+from tests.consensus.local_member import bodies, is_led, member, put
 
 
 def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Path) -> None:
@@ -43,64 +44,55 @@ def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Pa
                 await until(lambda: driver.membership.members[own].client_urls == ("http://localhost:2379",))
                 await until(lambda: driver.membership.cluster_version == CLUSTER_VERSION)
 
-    run(first())
+    uvloop.run(first())
     last = state[-1].index
     for durable_index in (0, 5, last - 1, last):
-        run(second(durable_index))
+        uvloop.run(second(durable_index))
 
 
-def test_a_restarted_storage_gets_its_lost_entries_again(tmp_path: Path) -> None:
+async def test_a_restarted_storage_gets_its_lost_entries_again(tmp_path: Path) -> None:
     state: list[Applied] = []
 
-    async def scenario() -> None:
-        async with member(tmp_path):
-            api = FakeApi(tmp_path)
-            loop = asyncio.get_running_loop()
-            with closing(api):
-                api.attach(loop)
-                await until(lambda: api.channel.opened)
-                for generation in range(5):
-                    durable = state[len(state) // 2].index - 1 if state else 0
-                    storage = FakeStorage(tmp_path, state, durable)
-                    with closing(storage):
-                        storage.attach(loop)
-                        for i in range(20):
-                            api.propose(b"%d.%d" % (generation, i))
-                        await grown(state, 20 * (generation + 1))
-        assert [put(b"%d.%d" % (g, i)) for g in range(5) for i in range(20)] == bodies(state)
-
-    run(scenario())
-
-
-def test_storage_may_be_ahead_of_its_greeting_after_consensus_restarts(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        storage.is_lazy = True
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(asyncio.get_running_loop())
-            for generation in range(3):
-                api.poll()
-                api.roles.clear()  # announcements of the previous consensus are void
-                async with member(tmp_path, hasten=False, election_timeout=300) as driver:
-                    await grown(storage.starts, generation + 1)
-                    await until(partial(is_led, api))
-                    for i in range(10):
+    async with member(tmp_path):
+        api = FakeApi(tmp_path)
+        loop = asyncio.get_running_loop()
+        with closing(api):
+            api.attach(loop)
+            await until(lambda: api.channel.opened)
+            for generation in range(5):
+                durable = state[len(state) // 2].index - 1 if state else 0
+                storage = FakeStorage(tmp_path, state, durable)
+                with closing(storage):
+                    storage.attach(loop)
+                    for i in range(20):
                         api.propose(b"%d.%d" % (generation, i))
-                    await grown(storage.state, 10 * (generation + 1))
-                    assert driver.core.applied_index <= storage.applied_index
-        assert [put(b"%d.%d" % (g, i)) for g in range(3) for i in range(10)] == bodies(storage.state)
-
-    run(scenario())
+                    await grown(state, 20 * (generation + 1))
+    assert [put(b"%d.%d" % (g, i)) for g in range(5) for i in range(20)] == bodies(state)
 
 
-def test_a_compacted_log_without_its_database_is_rejected(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with member(tmp_path) as driver:
-            storage = FakeStorage(tmp_path, [], durable_index=1000)
-            with closing(storage):
-                storage.attach(asyncio.get_running_loop())
-                with pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"):
-                    await asyncio.wait_for(driver.failure, 10)
+async def test_storage_may_be_ahead_of_its_greeting_after_consensus_restarts(tmp_path: Path) -> None:
+    storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
+    storage.is_lazy = True
+    with closing(storage, api):
+        for neighbour in (storage, api):
+            neighbour.attach(asyncio.get_running_loop())
+        for generation in range(3):
+            api.poll()
+            api.roles.clear()  # announcements of the previous consensus are void
+            async with member(tmp_path, hasten=False, election_timeout=300) as driver:
+                await grown(storage.starts, generation + 1)
+                await until(partial(is_led, api))
+                for i in range(10):
+                    api.propose(b"%d.%d" % (generation, i))
+                await grown(storage.state, 10 * (generation + 1))
+                assert driver.core.applied_index <= storage.applied_index
+    assert [put(b"%d.%d" % (g, i)) for g in range(3) for i in range(10)] == bodies(storage.state)
 
-    run(scenario())
+
+async def test_a_compacted_log_without_its_database_is_rejected(tmp_path: Path) -> None:
+    async with member(tmp_path) as driver:
+        storage = FakeStorage(tmp_path, [], durable_index=1000)
+        with closing(storage):
+            storage.attach(asyncio.get_running_loop())
+            with pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"):
+                await asyncio.wait_for(driver.failure, 10)

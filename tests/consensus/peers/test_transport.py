@@ -141,31 +141,25 @@ async def active(one: End, other: End) -> None:
     await until(lambda: one.peers.active_since(other.number) is not None)
 
 
-def test_members_with_certificates_exchange_messages(authority: Authority) -> None:
-    async def scenario() -> None:
-        async with connected(good_files(authority, "one"), good_files(authority, "two")) as (one, two):
-            await active(one, two)
-            await active(two, one)
-            one.beat(2)
-            two.beat(1)
-            entries = [Entry(index, 1, EntryKind.BATCH, b"v" * 1_000_000) for index in range(1, 21)]
-            one.peers.send(Append(1, 2, 1, 0, 0, 0, entries))
-            one.peers.flush()
-            await heard_by(one, 1)
-            await heard_by(two, 2)
-            appended = next(message for message in two.heard if isinstance(message, Append))
-            assert [entry.payload for entry in appended.entries] == [entry.payload for entry in entries]
-
-    run(scenario())
+async def test_members_with_certificates_exchange_messages(authority: Authority) -> None:
+    async with connected(good_files(authority, "one"), good_files(authority, "two")) as (one, two):
+        await active(one, two)
+        await active(two, one)
+        one.beat(2)
+        two.beat(1)
+        entries = [Entry(index, 1, EntryKind.BATCH, b"v" * 1_000_000) for index in range(1, 21)]
+        one.peers.send(Append(1, 2, 1, 0, 0, 0, entries))
+        one.peers.flush()
+        await heard_by(one, 1)
+        await heard_by(two, 2)
+        appended = next(message for message in two.heard if isinstance(message, Append))
+        assert [entry.payload for entry in appended.entries] == [entry.payload for entry in entries]
 
 
-def test_a_member_says_which_features_it_knows_when_it_connects() -> None:
-    async def scenario() -> None:
-        async with connected(PLAIN, PLAIN) as (one, two):
-            await until(lambda: [levels.KNOWN] * 2 == [one.peers.level_of(2), two.peers.level_of(1)])
-            assert one.peers.level_of(3) is None
-
-    run(scenario())
+async def test_a_member_says_which_features_it_knows_when_it_connects() -> None:
+    async with connected(PLAIN, PLAIN) as (one, two):
+        await until(lambda: [levels.KNOWN] * 2 == [one.peers.level_of(2), two.peers.level_of(1)])
+        assert one.peers.level_of(3) is None
 
 
 def test_a_member_of_version_0_1_0_says_nothing_and_knows_level_0() -> None:
@@ -176,18 +170,15 @@ def test_a_member_of_version_0_1_0_says_nothing_and_knows_level_0() -> None:
     assert replace(hello, level=0) == parse_hello(parse_request(older))
 
 
-def test_round_trips_are_measured_on_plain_and_on_encrypted_connections(authority: Authority) -> None:
-    async def scenario() -> None:
-        for sides in ((PLAIN, PLAIN), (good_files(authority, "one"), good_files(authority, "two"))):
-            async with connected(*sides) as (one, two):
-                await active(one, two)
-                trips = RoundTrips(one.peers)
-                trips.sample()
-                [(member, durations)] = trips.durations.items()
-                assert member == 2
-                assert 0 < durations.total / sum(durations.counts) < 5
-
-    run(scenario())
+async def test_round_trips_are_measured_on_plain_and_on_encrypted_connections(authority: Authority) -> None:
+    for sides in ((PLAIN, PLAIN), (good_files(authority, "one"), good_files(authority, "two"))):
+        async with connected(*sides) as (one, two):
+            await active(one, two)
+            trips = RoundTrips(one.peers)
+            trips.sample()
+            [(member, durations)] = trips.durations.items()
+            assert member == 2
+            assert 0 < durations.total / sum(durations.counts) < 5
 
 
 def test_members_with_generated_certificates_exchange_messages(
@@ -253,18 +244,15 @@ def test_a_plain_member_is_reached_by_one_with_certificates(
     assert "certificate signed by unknown authority" in complaint
 
 
-def test_a_new_address_does_not_end_existing_connections() -> None:
-    async def scenario() -> None:
-        async with connected(PLAIN, PLAIN) as (one, two):
-            await active(one, two)
-            moved = one.peers.membership
-            members = {**moved.members, 2: Member(2, ("https://127.0.0.1:1",))}
-            one.peers.update(replace(moved, members=members))
-            one.beat(2)
-            await heard_by(two, 1)
-            assert one.peers.active_since(2) is not None
-
-    run(scenario())
+async def test_a_new_address_does_not_end_existing_connections() -> None:
+    async with connected(PLAIN, PLAIN) as (one, two):
+        await active(one, two)
+        moved = one.peers.membership
+        members = {**moved.members, 2: Member(2, ("https://127.0.0.1:1",))}
+        one.peers.update(replace(moved, members=members))
+        one.beat(2)
+        await heard_by(two, 1)
+        assert one.peers.active_since(2) is not None
 
 
 @pytest.mark.parametrize(
@@ -342,7 +330,7 @@ def test_the_log_names_plain_text_on_a_tls_port_and_the_reverse(
         run(scenario())
 
 
-def test_new_certificates_are_used_without_a_restart(authority: Authority) -> None:
+async def test_new_certificates_are_used_without_a_restart(authority: Authority) -> None:
     def serial(port: int, cert: str, key: str) -> int:
         context = authority.dialler(cert, key)
         plain = socket.create_connection(("127.0.0.1", port), 10)
@@ -351,35 +339,29 @@ def test_new_certificates_are_used_without_a_restart(authority: Authority) -> No
             assert shown is not None
             return int(str(shown["serialNumber"]), 16)
 
-    async def scenario() -> None:
-        async with connected(good_files(authority, "one"), good_files(authority, "two")) as (one, two):
-            await active(one, two)
-            await active(two, one)
-            port = int(one.peers.membership.members[1].peer_urls[0].rpartition(":")[2])
-            cert, key, _ = authority.files("asking", Subject("asking", LOCAL), Purpose.PEER)
-            before = await asyncio.to_thread(serial, port, cert, key)
-            authority.files("one", Subject("one", LOCAL), Purpose.PEER)
-            assert await asyncio.to_thread(serial, port, cert, key) != before
-            two.beat(1)
-            await heard_by(one, 1)
-
-    run(scenario())
+    async with connected(good_files(authority, "one"), good_files(authority, "two")) as (one, two):
+        await active(one, two)
+        await active(two, one)
+        port = int(one.peers.membership.members[1].peer_urls[0].rpartition(":")[2])
+        cert, key, _ = authority.files("asking", Subject("asking", LOCAL), Purpose.PEER)
+        before = await asyncio.to_thread(serial, port, cert, key)
+        authority.files("one", Subject("one", LOCAL), Purpose.PEER)
+        assert await asyncio.to_thread(serial, port, cert, key) != before
+        two.beat(1)
+        await heard_by(one, 1)
 
 
-def test_a_returning_member_answers_members_added_in_the_meantime() -> None:
-    async def scenario() -> None:
-        async with connected(PLAIN, PLAIN) as (added, away):
-            await active(added, away)
-            await active(away, added)
-            known = away.peers.membership
-            old = replace(known, members={2: known.members[2]})
-            away.peers.update(old)
-            for incoming in list(away.peers._incoming.values()):
-                incoming.close("cut")
-            await until(lambda: len(away.peers._incoming) == 2)  # it was accepted again
-            away.beat(1)
-            await heard_by(added, 1)
-            away.peers.update(replace(old, removed=frozenset({1})))
-            assert not away.peers._incoming
-
-    run(scenario())
+async def test_a_returning_member_answers_members_added_in_the_meantime() -> None:
+    async with connected(PLAIN, PLAIN) as (added, away):
+        await active(added, away)
+        await active(away, added)
+        known = away.peers.membership
+        old = replace(known, members={2: known.members[2]})
+        away.peers.update(old)
+        for incoming in list(away.peers._incoming.values()):
+            incoming.close("cut")
+        await until(lambda: len(away.peers._incoming) == 2)  # it was accepted again
+        away.beat(1)
+        await heard_by(added, 1)
+        away.peers.update(replace(old, removed=frozenset({1})))
+        assert not away.peers._incoming

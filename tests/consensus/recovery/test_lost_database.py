@@ -8,59 +8,53 @@ from pathlib import Path
 
 from harness.deadlines import until
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown
-from tests.consensus.local_member import local_member, run
+from tests.consensus.local_member import local_member
 
 ENTRIES = 100
 
 
-def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        state: list[Applied] = []
-        loop = asyncio.get_running_loop()
-        api = FakeApi(tmp_path)
-        async with local_member(tmp_path) as made, AsyncExitStack() as stack:
-            stack.enter_context(closing(api))
-            rebuilding = made.rebuilding
-            storage = FakeStorage(tmp_path, state)
-            with closing(storage):
-                api.attach(loop)
-                storage.attach(loop)
-                await until(lambda: api.channel.opened)
-                for number in range(ENTRIES):
-                    api.propose(b"%d" % number)
-                await grown(state, ENTRIES)
-                assert (rebuilding.rebuilt, rebuilding.is_waiting) == (0, False)
-            for times in (1, 2):
-                storage = FakeStorage(tmp_path, state)
-                storage.is_anew = True
-                with closing(storage):
-                    storage.attach(loop)
-                    await until(lambda: rebuilding.rebuilt == times)  # noqa: B023 - awaited at once
-                    assert len(state) == ENTRIES
-                    assert not rebuilding.is_waiting
-
-    run(scenario())
-
-
-def test_a_storage_without_its_last_rows_is_not_counted_as_rebuilt(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        state: list[Applied] = []
-        loop = asyncio.get_running_loop()
-        async with local_member(tmp_path) as made:
-            rebuilding = made.rebuilding
-            storage, api = FakeStorage(tmp_path, state), FakeApi(tmp_path)
-            with closing(storage, api):
-                storage.attach(loop)
-                api.attach(loop)
-                await until(lambda: api.channel.opened)
-                api.propose(b"a")
-                await grown(state, 1)
-            storage = FakeStorage(tmp_path, state)
-            with closing(storage):
-                storage.attach(loop)
-                await grown(state, 1)
-                await until(lambda: made.driver.stream.has(made.driver.core.commit_index))
-                rebuilding.advance(0.0)
+async def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -> None:
+    state: list[Applied] = []
+    loop = asyncio.get_running_loop()
+    api = FakeApi(tmp_path)
+    async with local_member(tmp_path) as made, AsyncExitStack() as stack:
+        stack.enter_context(closing(api))
+        rebuilding = made.rebuilding
+        storage = FakeStorage(tmp_path, state)
+        with closing(storage):
+            api.attach(loop)
+            storage.attach(loop)
+            await until(lambda: api.channel.opened)
+            for number in range(ENTRIES):
+                api.propose(b"%d" % number)
+            await grown(state, ENTRIES)
             assert (rebuilding.rebuilt, rebuilding.is_waiting) == (0, False)
+        for times in (1, 2):
+            storage = FakeStorage(tmp_path, state)
+            storage.is_anew = True
+            with closing(storage):
+                storage.attach(loop)
+                await until(lambda: rebuilding.rebuilt == times)  # noqa: B023 - awaited at once
+                assert len(state) == ENTRIES
+                assert not rebuilding.is_waiting
 
-    run(scenario())
+
+async def test_a_storage_without_its_last_rows_is_not_counted_as_rebuilt(tmp_path: Path) -> None:
+    state: list[Applied] = []
+    loop = asyncio.get_running_loop()
+    async with local_member(tmp_path) as made:
+        rebuilding = made.rebuilding
+        storage, api = FakeStorage(tmp_path, state), FakeApi(tmp_path)
+        with closing(storage, api):
+            storage.attach(loop)
+            api.attach(loop)
+            await until(lambda: api.channel.opened)
+            api.propose(b"a")
+            await grown(state, 1)
+        storage = FakeStorage(tmp_path, state)
+        with closing(storage):
+            storage.attach(loop)
+            await grown(state, 1)
+            await until(lambda: made.driver.stream.has(made.driver.core.commit_index))
+            rebuilding.advance(0.0)
+        assert (rebuilding.rebuilt, rebuilding.is_waiting) == (0, False)
