@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator
 
 import pytest
 
@@ -21,23 +21,19 @@ CREATED = rpc_pb2.WatchResponse(created=True, watch_id=3).SerializeToString()
 WATCH = "/v3/watch"
 
 
-def stream(path: str, script: Callable[[Exchange, FakeStream], Awaitable[None]]) -> FakeStream:
-    """Open a stream, run `script` on it, and return it once the application has finished."""
-
-    async def run() -> FakeStream:
-        calls = FakeCalls()
-        exchange = Exchange(Gateway(calls, 1000), path, ((b"authorization", b"abc.7"),))
-        await until(lambda: calls.streams)
-        await script(exchange, calls.streams[0])
-        with contextlib.suppress(Disconnected):
-            await exchange.end()
-        return calls.streams[0]
-
-    return asyncio.run(run())
+@contextlib.asynccontextmanager
+async def stream(path: str) -> AsyncIterator[tuple[Exchange, FakeStream]]:
+    """Open a stream. The application has finished after the block."""
+    calls = FakeCalls()
+    exchange = Exchange(Gateway(calls, 1000), path, ((b"authorization", b"abc.7"),))
+    await until(lambda: calls.streams)
+    yield exchange, calls.streams[0]
+    with contextlib.suppress(Disconnected):
+        await exchange.end()
 
 
-def test_requests_are_passed_on_at_once_and_responses_are_lines() -> None:
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+async def test_requests_are_passed_on_at_once_and_responses_are_lines() -> None:
+    async with stream(WATCH) as (exchange, call):
         exchange.send(b'{"create_request":{"key":')
         exchange.send(b'"Zm9v"}} {"progress_req')
         await until(lambda: call.requests)
@@ -51,8 +47,6 @@ def test_requests_are_passed_on_at_once_and_responses_are_lines() -> None:
         assert (await exchange.next())["more_body"]
         call.done(None)
         assert await exchange.next() == {"type": "http.response.body", "body": b""}
-
-    call = stream(WATCH, script)
     assert (call.method, call.metadata) == ("/etcdserverpb.Watch/Watch", {"authorization": "abc.7"})
     requests = [rpc_pb2.WatchRequest.FromString(request) for request in call.requests]
     assert requests[0].create_request.key == b"foo"
@@ -60,36 +54,32 @@ def test_requests_are_passed_on_at_once_and_responses_are_lines() -> None:
     assert not call.cancelled
 
 
-def test_a_client_that_disconnects_cancels_the_call() -> None:
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+async def test_a_client_that_disconnects_cancels_the_call() -> None:
+    async with stream(WATCH) as (exchange, call):
         exchange.send(b'{"create_request":{}}', more=False)
         await until(lambda: call.half_closed)
         exchange.disconnect()
+    assert call.cancelled
 
-    assert stream(WATCH, script).cancelled
 
-
-def test_a_client_that_disconnects_within_its_body_cancels_the_call() -> None:
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+async def test_a_client_that_disconnects_within_its_body_cancels_the_call() -> None:
+    async with stream(WATCH) as (exchange, call):
         exchange.send(b'{"create_request":{}}')
         await until(lambda: call.requests)
         exchange.disconnect()
+    assert call.cancelled
 
-    assert stream(WATCH, script).cancelled
 
-
-def test_an_error_before_the_first_response_has_its_http_status() -> None:
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+async def test_an_error_before_the_first_response_has_its_http_status() -> None:
+    async with stream(WATCH) as (exchange, call):
         call.done(errors.NO_LEADER)
         assert (await exchange.next())["status"] == 503
         error = json.loads((await exchange.next())["body"])["error"]
         assert (14, "etcdserver: no leader") == (error["code"], error["message"])
 
-    stream(WATCH, script)
 
-
-def test_an_error_after_a_response_is_one_more_line() -> None:
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+async def test_an_error_after_a_response_is_one_more_line() -> None:
+    async with stream(WATCH) as (exchange, call):
         call.respond(CREATED)
         call.done(errors.NO_LEADER)
         assert (await exchange.next())["status"] == 200
@@ -104,51 +94,42 @@ def test_an_error_after_a_response_is_one_more_line() -> None:
             "http_status": "Service Unavailable",
         }
 
-    stream(WATCH, script)
 
-
-def test_malformed_json_ends_the_stream_after_its_valid_requests() -> None:
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+async def test_malformed_json_ends_the_stream_after_its_valid_requests() -> None:
+    async with stream(WATCH) as (exchange, call):
         exchange.send(b'{"create_request":{}} {nonsense                    }')
         assert (await exchange.next())["status"] == 400
         assert json.loads((await exchange.next())["body"])["error"]["code"] == 3
-
-    call = stream(WATCH, script)
     assert (1, True) == (len(call.requests), call.cancelled)
 
 
-def test_a_body_that_ends_within_a_request_is_malformed() -> None:
-    async def script(exchange: Exchange, _: FakeStream) -> None:
+async def test_a_body_that_ends_within_a_request_is_malformed() -> None:
+    async with stream(WATCH) as (exchange, _):
         exchange.send(b'{"create_request":', more=False)
         assert (await exchange.next())["status"] == 400
 
-    stream(WATCH, script)
 
-
-def test_a_request_without_end_is_refused() -> None:
-    async def script(exchange: Exchange, _: FakeStream) -> None:
+async def test_a_request_without_end_is_refused() -> None:
+    async with stream(WATCH) as (exchange, _):
         exchange.send(b'{"create_request":{"key":"' + b"A" * 5000)
         assert (await exchange.next())["status"] == 400
 
-    stream(WATCH, script)
 
-
-def test_an_empty_body_is_an_empty_request_of_a_server_stream() -> None:
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+async def test_an_empty_body_is_an_empty_request_of_a_server_stream() -> None:
+    async with stream("/v3/maintenance/snapshot") as (exchange, call):
         exchange.send(b"", more=False)
         await until(lambda: call.half_closed)
         call.respond(rpc_pb2.SnapshotResponse(blob=b"foo").SerializeToString())
         await exchange.next()
         assert (await exchange.next())["body"] == b'{"result":{"blob":"Zm9v"}}\n'
         call.done(None)
+    assert call.requests == [b""]
 
-    assert stream("/v3/maintenance/snapshot", script).requests == [b""]
 
-
-def test_a_client_that_does_not_read_pauses_the_call() -> None:
+async def test_a_client_that_does_not_read_pauses_the_call() -> None:
     large = rpc_pb2.SnapshotResponse(blob=bytes(streams.RESPONSES_BYTES_MAX // 2)).SerializeToString()
 
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+    async with stream("/v3/maintenance/snapshot") as (exchange, call):
         exchange.reading.clear()
         exchange.send(b"", more=False)
         await until(lambda: call.half_closed)
@@ -159,14 +140,12 @@ def test_a_client_that_does_not_read_pauses_the_call() -> None:
         await until(lambda: not call.paused)
         call.done(None)
 
-    stream("/v3/maintenance/snapshot", script)
 
-
-def test_requests_of_a_client_that_does_not_read_wait() -> None:
+async def test_requests_of_a_client_that_does_not_read_wait() -> None:
     """Otherwise the answers to its requests would pile up without limit."""
     renewed = rpc_pb2.LeaseKeepAliveResponse(ID=1, TTL=60).SerializeToString()
 
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+    async with stream("/v3/lease/keepalive") as (exchange, call):
         exchange.reading.clear()
         call.respond(bytes(0))
         await asyncio.sleep(0)
@@ -182,10 +161,8 @@ def test_requests_of_a_client_that_does_not_read_wait() -> None:
         await until(lambda: len(call.requests) == 10)
         call.done(None)
 
-    stream("/v3/lease/keepalive", script)
 
-
-def test_a_request_that_arrives_byte_by_byte_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_request_that_arrives_byte_by_byte_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     texts = [
         rb'{"create_request":{"key":"Zm9v","unknown":"}{\"\\"}} ',
         b' {"progress_request":{}}\n',
@@ -201,13 +178,11 @@ def test_a_request_that_arrives_byte_by_byte_is_parsed_once(monkeypatch: pytest.
 
     monkeypatch.setattr(streams.RequestReader, "_pop_complete", counted)
 
-    async def script(exchange: Exchange, call: FakeStream) -> None:
+    async with stream(WATCH) as (exchange, call):
         for octet in b"".join(texts):
             exchange.send(bytes((octet,)))
         await until(lambda: len(call.requests) == len(texts))
         call.done(None)
-
-    call = stream(WATCH, script)
     keys = [rpc_pb2.WatchRequest.FromString(request).create_request.key for request in call.requests]
     assert [b"foo", b"", b""] == keys
     assert tried < 12

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -45,78 +44,61 @@ async def pages(*_: object) -> None:
     raise AssertionError("no page takes a WebSocket")
 
 
-def drive(script: Callable[[FakeCalls], Awaitable[None]]) -> None:
-    async def run() -> None:
-        await script(FakeCalls())
-
-    asyncio.run(run())
+@pytest.fixture
+def calls() -> FakeCalls:
+    return FakeCalls()
 
 
-def test_frames_are_requests_and_lines_are_frames() -> None:
-    async def script(calls: FakeCalls) -> None:
-        socket = Socket(calls, "/v3/watch", subprotocols=["Bearer", "abc.7"])
-        assert await socket.next() == {"type": "websocket.accept", "subprotocol": "Bearer"}
-        socket.send('{"create_request":{"key":"Zm9v"}}')
-        socket.send('{"progress_request":{}}')
-        await until(lambda: calls.streams and len(calls.streams[0].requests) == 2)
-        stream = calls.streams[0]
-        assert stream.metadata == {"authorization": "Bearer abc.7"}
-        stream.respond(rpc_pb2.WatchResponse(created=True).SerializeToString())
-        assert await socket.next() == {"type": "websocket.send", "text": '{"result":{"created":true}}'}
-        stream.done(errors.NO_LEADER)
-        assert json.loads((await socket.next())["text"])["error"]["message"] == "etcdserver: no leader"
-        assert (await socket.next())["type"] == "websocket.close"
+async def test_frames_are_requests_and_lines_are_frames(calls: FakeCalls) -> None:
+    socket = Socket(calls, "/v3/watch", subprotocols=["Bearer", "abc.7"])
+    assert await socket.next() == {"type": "websocket.accept", "subprotocol": "Bearer"}
+    socket.send('{"create_request":{"key":"Zm9v"}}')
+    socket.send('{"progress_request":{}}')
+    await until(lambda: calls.streams and len(calls.streams[0].requests) == 2)
+    stream = calls.streams[0]
+    assert stream.metadata == {"authorization": "Bearer abc.7"}
+    stream.respond(rpc_pb2.WatchResponse(created=True).SerializeToString())
+    assert await socket.next() == {"type": "websocket.send", "text": '{"result":{"created":true}}'}
+    stream.done(errors.NO_LEADER)
+    assert json.loads((await socket.next())["text"])["error"]["message"] == "etcdserver: no leader"
+    assert (await socket.next())["type"] == "websocket.close"
+    await socket.end()
+
+
+async def test_a_unary_call_is_answered_with_one_frame(calls: FakeCalls) -> None:
+    socket = Socket(calls, "/v3beta/kv/put")
+    await socket.next()
+    socket.send('{"key":"Zm9v","value":"YmFy"}')
+    assert json.loads((await socket.next())["text"])["header"]["revision"] == "2"
+    assert (await socket.next())["type"] == "websocket.close"
+    await socket.end()
+
+
+async def test_a_bad_frame_is_answered_with_an_error(calls: FakeCalls) -> None:
+    socket = Socket(calls, "/v3/kv/put")
+    await socket.next()
+    socket.send("nonsense")
+    assert json.loads((await socket.next())["text"])["code"] == 3
+    await socket.next()
+    await socket.end()
+
+
+async def test_a_client_that_disconnects_cancels_the_call(calls: FakeCalls) -> None:
+    socket = Socket(calls, "/v3/watch")
+    await socket.next()
+    await until(lambda: calls.streams)
+    socket.disconnect()
+    await socket.end()
+    assert calls.streams[0].cancelled
+
+
+async def test_other_paths_and_hosts_are_refused(calls: FakeCalls) -> None:
+    for socket in (
+        Socket(calls, "/v1/keys/foo"),
+        Socket(calls, "/v3/watch", headers=[(b"host", b"evil.example")]),
+    ):
+        assert await socket.next() == {"type": "websocket.close"}
         await socket.end()
-
-    drive(script)
-
-
-def test_a_unary_call_is_answered_with_one_frame() -> None:
-    async def script(calls: FakeCalls) -> None:
-        socket = Socket(calls, "/v3beta/kv/put")
-        await socket.next()
-        socket.send('{"key":"Zm9v","value":"YmFy"}')
-        assert json.loads((await socket.next())["text"])["header"]["revision"] == "2"
-        assert (await socket.next())["type"] == "websocket.close"
-        await socket.end()
-
-    drive(script)
-
-
-def test_a_bad_frame_is_answered_with_an_error() -> None:
-    async def script(calls: FakeCalls) -> None:
-        socket = Socket(calls, "/v3/kv/put")
-        await socket.next()
-        socket.send("nonsense")
-        assert json.loads((await socket.next())["text"])["code"] == 3
-        await socket.next()
-        await socket.end()
-
-    drive(script)
-
-
-def test_a_client_that_disconnects_cancels_the_call() -> None:
-    async def script(calls: FakeCalls) -> None:
-        socket = Socket(calls, "/v3/watch")
-        await socket.next()
-        await until(lambda: calls.streams)
-        socket.disconnect()
-        await socket.end()
-        assert calls.streams[0].cancelled
-
-    drive(script)
-
-
-def test_other_paths_and_hosts_are_refused() -> None:
-    async def script(calls: FakeCalls) -> None:
-        for socket in (
-            Socket(calls, "/v1/keys/foo"),
-            Socket(calls, "/v3/watch", headers=[(b"host", b"evil.example")]),
-        ):
-            assert await socket.next() == {"type": "websocket.close"}
-            await socket.end()
-
-    drive(script)
 
 
 @pytest.mark.parametrize(
@@ -132,16 +114,13 @@ def test_other_paths_and_hosts_are_refused() -> None:
         ),
     ],
 )
-def test_a_token_is_passed_as_with_etcd(
-    scope: dict[str, Any], subprotocol: str | None, authorization: str | None
+async def test_a_token_is_passed_as_with_etcd(
+    calls: FakeCalls, scope: dict[str, Any], subprotocol: str | None, authorization: str | None
 ) -> None:
-    async def script(calls: FakeCalls) -> None:
-        socket = Socket(calls, "/v3/watch", **scope)
-        assert await socket.next() == {"type": "websocket.accept", "subprotocol": subprotocol}
-        socket.send('{"progress_request":{}}')
-        await until(lambda: calls.streams)
-        assert calls.streams[0].metadata.get("authorization") == authorization
-        socket.disconnect()
-        await socket.end()
-
-    drive(script)
+    socket = Socket(calls, "/v3/watch", **scope)
+    assert await socket.next() == {"type": "websocket.accept", "subprotocol": subprotocol}
+    socket.send('{"progress_request":{}}')
+    await until(lambda: calls.streams)
+    assert calls.streams[0].metadata.get("authorization") == authorization
+    socket.disconnect()
+    await socket.end()

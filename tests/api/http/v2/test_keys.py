@@ -5,8 +5,7 @@ lines that are indented further.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import Any, cast
+from typing import cast
 
 import httpx
 import pytest
@@ -207,129 +206,97 @@ class Waiting:
         self._received.put_nowait({"type": "http.disconnect"})
 
 
-def run(scenario: Callable[[Site], Awaitable[Any]]) -> None:
-    async def running() -> None:
-        await scenario(Site())
-
-    asyncio.run(running())
+@pytest.fixture
+def site() -> Site:
+    return Site()
 
 
 @pytest.mark.parametrize("name", SESSIONS)
-def test_a_session(name: str) -> None:
+async def test_a_session(site: Site, name: str) -> None:
     lines = SESSIONS[name].rstrip().replace(",\n            ", ",").split("\n        ")[1:]
 
-    async def session(site: Site) -> None:
-        for request, expected in zip(lines[::2], lines[1::2], strict=True):
-            response = await site.ask(request)
-            assert f"{expected}\n" == f"{response.status_code} {response.text}", request
-
-    run(session)
+    for request, expected in zip(lines[::2], lines[1::2], strict=True):
+        response = await site.ask(request)
+        assert f"{expected}\n" == f"{response.status_code} {response.text}", request
 
 
-def test_the_headers_tell_the_indexes() -> None:
-    async def scenario(site: Site) -> None:
-        read = await site.ask("GET /")
-        failed = await site.ask("GET /a")
-        expected = {"x-etcd-cluster-id": "abc", "x-etcd-index": "3", "content-type": "application/json"}
-        assert expected.items() <= dict(failed.headers).items()
-        assert (expected | {"x-raft-index": "9", "x-raft-term": "2"}).items() <= dict(read.headers).items()
-
-    run(scenario)
+async def test_the_headers_tell_the_indexes(site: Site) -> None:
+    read = await site.ask("GET /")
+    failed = await site.ask("GET /a")
+    expected = {"x-etcd-cluster-id": "abc", "x-etcd-index": "3", "content-type": "application/json"}
+    assert expected.items() <= dict(failed.headers).items()
+    assert (expected | {"x-raft-index": "9", "x-raft-term": "2"}).items() <= dict(read.headers).items()
 
 
-def test_a_client_waits_for_the_next_event_and_is_told_the_index_at_once() -> None:
-    async def scenario(site: Site) -> None:
-        waiting = site.wait("/d?recursive=true")
-        head = await waiting.head()
-        assert (b"x-etcd-index", b"3") in head["headers"]
-        await site.ask("PUT /other value=1")
-        await site.ask("PUT /d/e value=1")
-        expected = '{"action":"set","node":{"key":"/d/e","value":"1","modifiedIndex":5,"createdIndex":5}}\n'
-        assert expected == await waiting.next()
-        assert await waiting.next() == ""
-        await within(waiting.task)
-
-    run(scenario)
+async def test_a_client_waits_for_the_next_event_and_is_told_the_index_at_once(site: Site) -> None:
+    waiting = site.wait("/d?recursive=true")
+    head = await waiting.head()
+    assert (b"x-etcd-index", b"3") in head["headers"]
+    await site.ask("PUT /other value=1")
+    await site.ask("PUT /d/e value=1")
+    expected = '{"action":"set","node":{"key":"/d/e","value":"1","modifiedIndex":5,"createdIndex":5}}\n'
+    assert expected == await waiting.next()
+    assert await waiting.next() == ""
+    await within(waiting.task)
 
 
-def test_an_event_that_has_been_is_answered_from_history_until_it_is_cleared() -> None:
-    async def scenario(site: Site) -> None:
-        for number in range(3):
-            await site.ask(f"PUT /a value={number}")
-        waiting = site.wait("/a?waitIndex=5")
-        await waiting.head()
-        assert '"value":"1"' in await waiting.next()
-        for number in range(1000):
-            await site.ask(f"PUT /b value={number}")
-        refused = await site.ask("GET /a?wait=true&waitIndex=5")
-        cause = "the requested history has been cleared [7/5]"
-        assert (400, 401, cause) == (refused.status_code, refused.json()["errorCode"], refused.json()["cause"])
-
-    run(scenario)
+async def test_an_event_that_has_been_is_answered_from_history_until_it_is_cleared(site: Site) -> None:
+    for number in range(3):
+        await site.ask(f"PUT /a value={number}")
+    waiting = site.wait("/a?waitIndex=5")
+    await waiting.head()
+    assert '"value":"1"' in await waiting.next()
+    for number in range(1000):
+        await site.ask(f"PUT /b value={number}")
+    refused = await site.ask("GET /a?wait=true&waitIndex=5")
+    cause = "the requested history has been cleared [7/5]"
+    assert (400, 401, cause) == (refused.status_code, refused.json()["errorCode"], refused.json()["cause"])
 
 
-def test_a_stream_goes_on_and_skips_nothing() -> None:
-    async def scenario(site: Site) -> None:
-        await site.ask("PUT /a value=0")
-        waiting = site.wait("/a?stream=true&waitIndex=4")
-        await waiting.head()
-        for number in range(1, 4):
-            await site.ask(f"PUT /a value={number}")
-        assert [f'"value":"{number}"' in await waiting.next() for number in range(4)] == [True] * 4
-        waiting.leave()
-        await within(waiting.task)
-
-    run(scenario)
+async def test_a_stream_goes_on_and_skips_nothing(site: Site) -> None:
+    await site.ask("PUT /a value=0")
+    waiting = site.wait("/a?stream=true&waitIndex=4")
+    await waiting.head()
+    for number in range(1, 4):
+        await site.ask(f"PUT /a value={number}")
+    assert [f'"value":"{number}"' in await waiting.next() for number in range(4)] == [True] * 4
+    waiting.leave()
+    await within(waiting.task)
 
 
-def test_an_expired_key_is_told_to_those_who_wait_in_its_directory() -> None:
-    async def scenario(site: Site) -> None:
-        await site.ask("PUT /d value=&dir=true&ttl=5")
-        await site.ask("PUT /d/e value=x")
-        waiting = site.wait("/d/e")
-        await waiting.head()
-        site.store.now_ns += 5_000_000_000
-        site.store.expire()
-        assert (await waiting.next()).startswith('{"action":"expire","node":{"key":"/d","dir":true,"modifiedIndex":6,')
-        assert (await site.ask("GET /d")).status_code == 404
-
-    run(scenario)
+async def test_an_expired_key_is_told_to_those_who_wait_in_its_directory(site: Site) -> None:
+    await site.ask("PUT /d value=&dir=true&ttl=5")
+    await site.ask("PUT /d/e value=x")
+    waiting = site.wait("/d/e")
+    await waiting.head()
+    site.store.now_ns += 5_000_000_000
+    site.store.expire()
+    assert (await waiting.next()).startswith('{"action":"expire","node":{"key":"/d","dir":true,"modifiedIndex":6,')
+    assert (await site.ask("GET /d")).status_code == 404
 
 
-def test_a_refresh_wakes_nobody() -> None:
-    async def scenario(site: Site) -> None:
-        await site.ask("PUT /a value=x&ttl=5")
-        waiting = site.wait("/a")
-        await waiting.head()
-        await site.ask("PUT /a?refresh=true ttl=9")
-        await site.ask("PUT /a value=y")
-        assert '"value":"y"' in await waiting.next()
-
-    run(scenario)
+async def test_a_refresh_wakes_nobody(site: Site) -> None:
+    await site.ask("PUT /a value=x&ttl=5")
+    waiting = site.wait("/a")
+    await waiting.head()
+    await site.ask("PUT /a?refresh=true ttl=9")
+    await site.ask("PUT /a value=y")
+    assert '"value":"y"' in await waiting.next()
 
 
-def test_a_worker_that_stops_ends_the_waits() -> None:
-    async def scenario(site: Site) -> None:
-        waiting = site.wait("/a")
-        await waiting.head()
-        site.store.is_stopping.set()
-        assert await waiting.next() == ""
-        await within(waiting.task)
-
-    run(scenario)
+async def test_a_worker_that_stops_ends_the_waits(site: Site) -> None:
+    waiting = site.wait("/a")
+    await waiting.head()
+    site.store.is_stopping.set()
+    assert await waiting.next() == ""
+    await within(waiting.task)
 
 
-def test_an_unclean_path_is_redirected() -> None:
-    async def scenario(site: Site) -> None:
-        response = await site.ask("GET //a%20b//c?sorted=true")
-        assert (301, "/v2/keys/a%20b/c?sorted=true") == (response.status_code, response.headers["location"])
-
-    run(scenario)
+async def test_an_unclean_path_is_redirected(site: Site) -> None:
+    response = await site.ask("GET //a%20b//c?sorted=true")
+    assert (301, "/v2/keys/a%20b/c?sorted=true") == (response.status_code, response.headers["location"])
 
 
-def test_other_methods_are_refused() -> None:
-    async def scenario(site: Site) -> None:
-        response = await site.ask("PATCH /a")
-        assert (405, "HEAD,GET,PUT,POST,DELETE") == (response.status_code, response.headers["allow"])
-
-    run(scenario)
+async def test_other_methods_are_refused(site: Site) -> None:
+    response = await site.ask("PATCH /a")
+    assert (405, "HEAD,GET,PUT,POST,DELETE") == (response.status_code, response.headers["allow"])

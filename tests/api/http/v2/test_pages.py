@@ -1,9 +1,7 @@
 # ruff: noqa: E501 - the answers stay whole so that they can be compared and searched
 """/v2/auth, /v2/members and /v2/stats as etcd 3.4 answers them: requests, and the status and body that follow."""
 
-import asyncio
 import json
-from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from typing import Any, cast
 
@@ -26,7 +24,6 @@ from quorate.wire import errors, v2
 from tests.api.exchange import BASE_URL
 
 OLD_ID = 0xABC
-Ask = Callable[[str], Awaitable[httpx.Response]]
 
 SESSIONS = {
     "users need a password, and roles are granted and revoked": """
@@ -214,62 +211,48 @@ def api(fake: FakeV2Store) -> V2Api:
     return V2Api(Keys(store, access, lambda: 7), pages, guarded, lambda: 7, 10_000)
 
 
-def run(scenario: Callable[[Ask], Awaitable[None]], store: type[FakeV2Store] = FakeV2Store) -> None:
-    """Run a scenario with a new store, which begins at index 3."""
+async def ask(app: V2Api, line: str) -> httpx.Response:
+    method, path, headers, body = Line.parse(line)
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url=BASE_URL) as client:
+        return await client.request(method, path, headers=headers, content=body)
 
-    async def running() -> None:
-        async with httpx.AsyncClient(transport=httpx.ASGITransport(api(store())), base_url=BASE_URL) as client:
 
-            async def ask(line: str) -> httpx.Response:
-                method, path, headers, body = Line.parse(line)
-                return await client.request(method, path, headers=headers, content=body)
-
-            await scenario(ask)
-
-    asyncio.run(running())
+@pytest.fixture
+def app() -> V2Api:
+    """The API over a new store, which begins at index 3."""
+    return api(FakeV2Store())
 
 
 @pytest.mark.parametrize("name", SESSIONS)
-def test_a_session(name: str) -> None:
+async def test_a_session(app: V2Api, name: str) -> None:
     lines = [line.strip() for line in SESSIONS[name].strip().splitlines()]
 
-    async def session(ask: Ask) -> None:
-        for request, expected in zip(lines[::2], lines[1::2], strict=True):
-            response = await ask(request)
-            assert expected == f"{response.status_code} {response.text}".strip(), request
-
-    run(session)
+    for request, expected in zip(lines[::2], lines[1::2], strict=True):
+        response = await ask(app, request)
+        assert expected == f"{response.status_code} {response.text}".strip(), request
 
 
-def test_the_cluster_is_named_only_to_clients_that_are_admitted() -> None:
-    async def scenario(ask: Ask) -> None:
-        lines = ("GET /v2/members", "DELETE /v2/members", "PATCH /v2/members", "GET /v2/machines")
-        assert [True, True, False, False] == ["x-etcd-cluster-id" in (await ask(line)).headers for line in lines]
-
-    run(scenario)
+async def test_the_cluster_is_named_only_to_clients_that_are_admitted(app: V2Api) -> None:
+    lines = ("GET /v2/members", "DELETE /v2/members", "PATCH /v2/members", "GET /v2/machines")
+    assert [True, True, False, False] == ["x-etcd-cluster-id" in (await ask(app, line)).headers for line in lines]
 
 
-def test_requests_fail_while_it_is_unknown_whether_they_need_a_user() -> None:
-    async def scenario(ask: Ask) -> None:
-        for line in ("GET /a", "PUT /a value=x", "DELETE /v2/members/1", "GET /v2/auth/users", "GET /v2/auth/enable"):
-            assert (await ask(line)).status_code == 500, line
-
-    run(scenario, SilentAboutUsers)
+async def test_requests_fail_while_it_is_unknown_whether_they_need_a_user() -> None:
+    app = api(SilentAboutUsers())
+    for line in ("GET /a", "PUT /a value=x", "DELETE /v2/members/1", "GET /v2/auth/users", "GET /v2/auth/enable"):
+        assert (await ask(app, line)).status_code == 500, line
 
 
-def test_the_figures_of_a_member_name_its_leader() -> None:
-    async def scenario(ask: Ask) -> None:
-        figures = json.loads((await ask("GET /v2/stats/self")).text)
-        led_since = datetime.fromisoformat(figures["leaderInfo"].pop("startTime"))
-        assert 75 < (datetime.now(UTC) - led_since).total_seconds() < 135
-        assert figures == {
-            "name": "m1",
-            "id": "1",
-            "state": "StateFollower",
-            "startTime": "2023-11-14T00:00:00Z",
-            "leaderInfo": {"leader": "2", "uptime": "1m15s"},
-            "recvAppendRequestCnt": 7,
-            "sendAppendRequestCnt": 0,
-        }
-
-    run(scenario)
+async def test_the_figures_of_a_member_name_its_leader(app: V2Api) -> None:
+    figures = json.loads((await ask(app, "GET /v2/stats/self")).text)
+    led_since = datetime.fromisoformat(figures["leaderInfo"].pop("startTime"))
+    assert 75 < (datetime.now(UTC) - led_since).total_seconds() < 135
+    assert figures == {
+        "name": "m1",
+        "id": "1",
+        "state": "StateFollower",
+        "startTime": "2023-11-14T00:00:00Z",
+        "leaderInfo": {"leader": "2", "uptime": "1m15s"},
+        "recvAppendRequestCnt": 7,
+        "sendAppendRequestCnt": 0,
+    }

@@ -1,9 +1,8 @@
 """How an api worker asks storage for the v2 API."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
@@ -41,70 +40,66 @@ class RecordingRing:
         return body
 
 
-def run(scenario: Callable[[RecordingRing, calls.V2Store], Awaitable[Any]]) -> None:
-    async def running() -> None:
-        ring = RecordingRing()
-        await scenario(ring, calls.V2Store(cast(Ring, ring), CallLimits(request_bytes_max=1000)))
+@pytest.fixture
+def ring() -> RecordingRing:
+    return RecordingRing()
 
-    asyncio.run(running())
+
+@pytest.fixture
+def store(ring: RecordingRing) -> calls.V2Store:
+    return calls.V2Store(cast(Ring, ring), CallLimits(request_bytes_max=1000))
 
 
 @pytest.mark.parametrize(
     ("method", "lane"),
     [(Method.GET, "local"), (Method.QGET, "reads"), *((each, "writes") for each in (Method.PUT, Method.DELETE))],
 )
-def test_only_changes_go_through_the_log(method: Method, lane: str) -> None:
-    async def scenario(ring: RecordingRing, store: calls.V2Store) -> None:
-        asking = asyncio.ensure_future(store.do(Request(method, b"/1/a")))
-        await until(lambda: ring.asked)
-        assert lane == ring.asked[0][0]
-        assert Request.unpack(await ring.answer(SET)).time_ns > 0
-        assert await within(asking) == SET
-
-    run(scenario)
-
-
-def test_a_request_that_is_not_carried_out_fails_with_the_reason() -> None:
-    async def scenario(ring: RecordingRing, store: calls.V2Store) -> None:
-        with pytest.raises(V2Error, match="request is too large") as refused:
-            await store.do(Request(Method.PUT, b"/1/a", bytes(1000)))
-        assert refused.value.code == Ecode.RAFT_INTERNAL
-        with pytest.raises(V2Error, match="at most 255 parts"):
-            await store.do(Request(Method.PUT, b"/1" + b"/a" * 256))
-        asking = asyncio.ensure_future(store.do(Request(Method.GET, b"/1/a")))
-        await until(lambda: ring.asked)
-        ring.asked.pop()[2](errors.TIMEOUT, b"")
-        with pytest.raises(V2Error, match="request timed out"):
-            await within(asking)
-
-    run(scenario)
+async def test_only_changes_go_through_the_log(
+    ring: RecordingRing, store: calls.V2Store, method: Method, lane: str
+) -> None:
+    asking = asyncio.ensure_future(store.do(Request(method, b"/1/a")))
+    await until(lambda: ring.asked)
+    assert lane == ring.asked[0][0]
+    assert Request.unpack(await ring.answer(SET)).time_ns > 0
+    assert await within(asking) == SET
 
 
-def test_a_wait_goes_on_behind_what_storage_has_seen() -> None:
-    async def scenario(ring: RecordingRing, store: calls.V2Store) -> None:
-        waiting = asyncio.ensure_future(store.wait(Wait(b"/1/a", False, 4, 3)))
-        await ring.answer(Event(NOTHING, False, 8, 0, 0, b""))
-        assert Wait.unpack(await ring.answer(SET)) == Wait(b"/1/a", False, 9, 3)
-        assert await within(waiting) == SET
+async def test_a_request_that_is_not_carried_out_fails_with_the_reason(
+    ring: RecordingRing, store: calls.V2Store
+) -> None:
+    with pytest.raises(V2Error, match="request is too large") as refused:
+        await store.do(Request(Method.PUT, b"/1/a", bytes(1000)))
+    assert refused.value.code == Ecode.RAFT_INTERNAL
+    with pytest.raises(V2Error, match="at most 255 parts"):
+        await store.do(Request(Method.PUT, b"/1" + b"/a" * 256))
+    asking = asyncio.ensure_future(store.do(Request(Method.GET, b"/1/a")))
+    await until(lambda: ring.asked)
+    ring.asked.pop()[2](errors.TIMEOUT, b"")
+    with pytest.raises(V2Error, match="request timed out"):
+        await within(asking)
 
-    run(scenario)
+
+async def test_a_wait_goes_on_behind_what_storage_has_seen(ring: RecordingRing, store: calls.V2Store) -> None:
+    waiting = asyncio.ensure_future(store.wait(Wait(b"/1/a", False, 4, 3)))
+    await ring.answer(Event(NOTHING, False, 8, 0, 0, b""))
+    assert Wait.unpack(await ring.answer(SET)) == Wait(b"/1/a", False, 9, 3)
+    assert await within(waiting) == SET
 
 
-def test_clients_that_left_count_until_storage_forgets_them(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_clients_that_left_count_until_storage_forgets_them(
+    ring: RecordingRing, store: calls.V2Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(calls, "WAITS_MAX", 2)
 
-    async def scenario(ring: RecordingRing, store: calls.V2Store) -> None:
-        wait = Wait(b"/1/a", False, 4, 3)
-        waiting = [asyncio.ensure_future(store.wait(wait)) for _ in range(2)]
-        await until(lambda: len(ring.asked) == 2)
-        waiting[0].cancel()
-        with pytest.raises(V2Error, match="too many requests"):
-            await store.wait(wait)
+    wait = Wait(b"/1/a", False, 4, 3)
+    waiting = [asyncio.ensure_future(store.wait(wait)) for _ in range(2)]
+    await until(lambda: len(ring.asked) == 2)
+    waiting[0].cancel()
+    with pytest.raises(V2Error, match="too many requests"):
+        await store.wait(wait)
+    await ring.answer(SET)
+    again = asyncio.ensure_future(store.wait(wait))
+    await until(lambda: len(ring.asked) == 2)
+    for _ in range(2):
         await ring.answer(SET)
-        again = asyncio.ensure_future(store.wait(wait))
-        await until(lambda: len(ring.asked) == 2)
-        for _ in range(2):
-            await ring.answer(SET)
-        assert [await within(each) for each in (waiting[1], again)] == [SET, SET]
-
-    run(scenario)
+    assert [await within(each) for each in (waiting[1], again)] == [SET, SET]
