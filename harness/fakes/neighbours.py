@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import Callable, Iterator, Sized
+from collections.abc import Callable, Sized
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
 from harness.deadlines import until
 from quorate.consensus.members.membership import Member, Membership
@@ -49,7 +49,7 @@ class Applied:
 
 
 class Neighbour:
-    """A part of the node whose inbox is served by the running event loop, or by `poll`."""
+    """A part of the node whose inbox is served by `poll`, or in a `with` block by the running event loop."""
 
     def __init__(self, run_directory: Path, address: Address) -> None:
         self.endpoint = Endpoint(run_directory, address)
@@ -58,6 +58,13 @@ class Neighbour:
         self.roles: list[Role] = []
         self._loop: asyncio.AbstractEventLoop | None = None
         self._open = True
+
+    def __enter__(self) -> Self:
+        self.attach(asyncio.get_running_loop())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def hello(self) -> bytes:
         return b""
@@ -256,13 +263,3 @@ class NoNetwork:
 async def grown(items: Sized, size: int) -> None:
     """Wait until `items` has `size` elements."""
     await until(lambda: len(items) >= size)
-
-
-@contextlib.contextmanager
-def closing(*neighbours: Neighbour) -> Iterator[None]:
-    """Close the neighbours after the block."""
-    try:
-        yield
-    finally:
-        for neighbour in neighbours:
-            neighbour.close()

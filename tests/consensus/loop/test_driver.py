@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness.deadlines import until
-from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown
+from harness.fakes.neighbours import FakeApi, FakeStorage, grown
 from quorate.consensus.member import Host
 from quorate.consensus.metrics import Metrics
 from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
@@ -24,10 +24,7 @@ from tests.consensus.local_member import bodies, local_member, member, put
 
 async def test_a_chunk_reaches_storage_through_the_log(tmp_path: Path) -> None:
     async with member(tmp_path) as driver:
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
             api.propose(b"a", b"b")
             await until(lambda: storage.state)
@@ -46,20 +43,14 @@ async def test_a_member_is_published_without_waiting_for_a_tick(tmp_path: Path) 
 async def test_a_member_is_published_once_its_name_is_in_the_log(tmp_path: Path) -> None:
     async with member(tmp_path, name="first") as driver:
         assert not driver.roles.is_published
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, []), FakeApi(tmp_path) as api:
             await until(lambda: any(role.is_leader and role.is_published for role in api.roles))
             assert driver.membership.members[driver.member_id].name == "first"
 
 
 async def test_reads_see_the_writes_before_them(tmp_path: Path) -> None:
     async with member(tmp_path):
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened and storage.starts)
             for i in range(50):
                 api.propose(b"%d" % i)
@@ -78,10 +69,7 @@ async def test_metrics_have_etcds_names(tmp_path: Path) -> None:
         peers = Peers(loop, settings, driver.membership, set(), lambda: driver, lambda: None)
         receiver = SnapshotReceiver(loop, tmp_path, driver.install_snapshot)
         metrics = Metrics(made, peers, receiver, RoundTrips(peers), None)
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(loop)
+        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened and len(storage.kinds) >= 3)
             promote = rpc.MemberPromoteRequest(ID=driver.member_id).SerializeToString()
             calls.perform(ClusterOp.MEMBER_PROMOTE, promote, lambda _outcome: None)
@@ -122,10 +110,7 @@ async def test_a_blocked_neighbour_causes_only_one_pending_retry(
 
 async def test_a_full_disk_rejects_writes_until_it_has_space(tmp_path: Path) -> None:
     async with member(tmp_path) as driver:
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened and storage.starts)
             has_space = driver.wal.has_space
             driver.wal.has_space = lambda: False  # type: ignore[method-assign]
@@ -142,9 +127,7 @@ async def test_a_full_disk_rejects_writes_until_it_has_space(tmp_path: Path) -> 
 async def test_chunks_wait_for_a_leader_and_are_rejected_after_a_timeout(tmp_path: Path) -> None:
     urls = "default=http://localhost:2380,other=http://localhost:1"
     async with member(tmp_path, initial_cluster=urls) as driver:
-        api = FakeApi(tmp_path)
-        with closing(api):
-            api.attach(asyncio.get_running_loop())
+        with FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
             driver.proposals._timeout_s = 0.1
             chunk = api.propose(b"x")
@@ -155,10 +138,7 @@ async def test_chunks_wait_for_a_leader_and_are_rejected_after_a_timeout(tmp_pat
 
 async def test_members_and_status_are_answered(tmp_path: Path) -> None:
     async with member(tmp_path):
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened and storage.starts)
             await until(lambda: len(storage.kinds) >= 3)
             for linearizable in (False, True):

@@ -9,7 +9,7 @@ import pytest
 
 from harness.deadlines import until
 from harness.fakes.neighbours import Applied as Command
-from harness.fakes.neighbours import FakeApi, FakeStorage, closing, grown
+from harness.fakes.neighbours import FakeApi, FakeStorage, grown
 from quorate.consensus.log.loss_mark import MARK
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.storage_stream import Applied, Verdict, compare_history
@@ -67,46 +67,38 @@ class PlacedStorage(FakeStorage):
 
 
 async def test_a_database_of_another_history_is_set_aside(tmp_path: Path) -> None:
-    loop = asyncio.get_running_loop()
     async with member(tmp_path) as driver:
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(loop)
+        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
             api.propose(b"a")
             await grown(storage.state, 1)
             index = storage.state[0].index
-        other = PlacedStorage(tmp_path, [], index, 77)
-        with closing(other):
-            other.attach(loop)
+        with PlacedStorage(tmp_path, [], index, 77) as other:
             await until(lambda: other.disowned)
             assert f"{index} of term 77" in other.disowned[0]
             assert not driver.stream.is_open
-        anew = PlacedStorage(tmp_path, [], 0, 0)
-        with closing(anew):
-            anew.attach(loop)
+        with PlacedStorage(tmp_path, [], 0, 0) as anew:
             await grown(anew.state, 1)
 
 
 async def test_a_single_member_with_a_foreign_database_ends_with_one_sentence(tmp_path: Path) -> None:
     async with member(tmp_path) as driver:
-        storage = PlacedStorage(tmp_path, [], 1000, 1)
-        with closing(storage):
-            storage.attach(asyncio.get_running_loop())
-            with pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"):
-                await asyncio.wait_for(driver.failure, 10)
+        with (
+            PlacedStorage(tmp_path, [], 1000, 1),
+            pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"),
+        ):
+            await asyncio.wait_for(driver.failure, 10)
 
 
 async def test_a_log_without_entries_that_storage_applied_is_marked(tmp_path: Path) -> None:
     async with member(tmp_path, initial_cluster=TWO):
         pass
     async with member(tmp_path, initial_cluster=TWO) as driver:
-        storage = PlacedStorage(tmp_path, [], 1000, 1)
-        with closing(storage):
-            storage.attach(asyncio.get_running_loop())
-            with pytest.raises(DamagedLog, match="storage has applied entry 1000 of term 1, and the log ends at 0"):
-                await asyncio.wait_for(driver.failure, 10)
+        with (
+            PlacedStorage(tmp_path, [], 1000, 1),
+            pytest.raises(DamagedLog, match="storage has applied entry 1000 of term 1, and the log ends at 0"),
+        ):
+            await asyncio.wait_for(driver.failure, 10)
         assert (driver.wal.directory / MARK).exists()
 
 
@@ -126,12 +118,8 @@ class NamedStorage(PlacedStorage):
 async def test_a_database_at_an_entry_of_this_log_needs_its_lineage_too(
     tmp_path: Path, cluster: str, witness: str
 ) -> None:
-    loop = asyncio.get_running_loop()
     async with member(tmp_path) as driver:
-        first, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(first, api):
-            for neighbour in (first, api):
-                neighbour.attach(loop)
+        with FakeStorage(tmp_path, []) as first, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
             api.propose(b"a")
             await grown(first.state, 1)
@@ -142,9 +130,7 @@ async def test_a_database_at_an_entry_of_this_log_needs_its_lineage_too(
             {"none": 0, "the same": own, "another": own ^ 1}[cluster],
             *((index, checksums[witness]) if witness in checksums else ()),
         )
-        storage = NamedStorage(tmp_path, index, driver.core.term_at(index), lineage)
-        with closing(storage):
-            storage.attach(loop)
+        with NamedStorage(tmp_path, index, driver.core.term_at(index), lineage) as storage:
             await until(lambda: storage.disowned or storage.starts)
             is_own = cluster != "another" and witness in ("none", "the same")
             assert (is_own, not is_own) == (bool(storage.starts), bool(storage.disowned))

@@ -4,7 +4,6 @@ again.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import json
 import time
@@ -18,7 +17,7 @@ from typing import Any, cast
 import pytest
 
 from harness.deadlines import until
-from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, closing, grown
+from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, grown
 from quorate.consensus.loop import retention as retention_of
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.members.membership import Member, pack_newcomer
@@ -121,9 +120,7 @@ async def test_the_membership_at_an_index_beyond_the_log_is_unknown(tmp_path: Pa
 async def test_storage_ignores_a_snapshot_older_than_its_state(tmp_path: Path) -> None:
     """A healing member keeps its database. The snapshot of a leader whose storage lags may be older."""
     async with member(tmp_path, initial_cluster=TWO) as driver:
-        storage = FakeStorage(tmp_path, [], durable_index=200)
-        with closing(storage):
-            storage.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, [], durable_index=200) as storage:
             await until(lambda: driver.stream.start_index == 200)
             for index in (100, 200, 201):
                 driver.stream.install(index, 1, "image")
@@ -135,10 +132,7 @@ async def test_storage_ignores_a_snapshot_older_than_its_state(tmp_path: Path) -
 async def test_the_second_of_two_concurrent_additions_of_an_address_fails(tmp_path: Path) -> None:
     async with local_member(tmp_path, max_learners=5) as made:
         driver = made.driver
-        storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-        with closing(storage, api):
-            for neighbour in (storage, api):
-                neighbour.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, []), FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened and driver.core.commit_index > 0)
             urls = ["http://localhost:1"], ["http://localhost:1", "http://localhost:2"]
             for number, listed in enumerate(urls, 1):
@@ -156,9 +150,7 @@ async def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytes
         driver = made.driver
         clock = count(1000).__next__  # each second has its own ids
         monkeypatch.setattr("quorate.wire.system.clock", SimpleNamespace(**vars(time) | {"time": clock}))
-        storage = FakeStorage(tmp_path, [])
-        with closing(storage):
-            storage.attach(asyncio.get_running_loop())
+        with FakeStorage(tmp_path, []):
             await until(lambda: driver.core.commit_index > 0)
             learner = Member(5, ("http://localhost:1",), is_learner=True)
             change = [ConfChange(ConfChangeKind.ADD_LEARNER, 5)]
@@ -192,9 +184,7 @@ async def test_a_restarted_member_reaches_members_whose_addition_is_uncommitted(
 
 async def test_a_read_without_an_answer_of_the_leader_is_rejected_in_time(tmp_path: Path) -> None:
     async with member(tmp_path, initial_cluster=TWO) as driver:
-        api = FakeApi(tmp_path)
-        with closing(api):
-            api.attach(asyncio.get_running_loop())
+        with FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
             other = told_of_a_leader(driver)
             driver.reads._timeout_s = 0.1

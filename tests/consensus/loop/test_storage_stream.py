@@ -10,7 +10,7 @@ import pytest
 import uvloop
 
 from harness.deadlines import until
-from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown
+from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.versions import CLUSTER_VERSION
 from tests.consensus.local_member import bodies, is_led, member, put
@@ -21,10 +21,7 @@ def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Pa
 
     async def first() -> None:
         async with member(tmp_path):
-            storage, api = FakeStorage(tmp_path, state), FakeApi(tmp_path)
-            with closing(storage, api):
-                for neighbour in (storage, api):
-                    neighbour.attach(asyncio.get_running_loop())
+            with FakeStorage(tmp_path, state), FakeApi(tmp_path) as api:
                 await until(lambda: api.channel.opened)
                 for i in range(100):
                     api.propose(b"%d" % i)
@@ -32,10 +29,7 @@ def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Pa
 
     async def second(durable_index: int) -> None:
         async with member(tmp_path) as driver:
-            storage, api = FakeStorage(tmp_path, state, durable_index), FakeApi(tmp_path)
-            with closing(storage, api):
-                for neighbour in (storage, api):
-                    neighbour.attach(asyncio.get_running_loop())
+            with FakeStorage(tmp_path, state, durable_index) as storage, FakeApi(tmp_path):
                 await until(lambda: storage.starts)
                 await grown(state, 100)
                 assert durable_index + 1 == storage.starts[0][2]
@@ -52,18 +46,12 @@ def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Pa
 
 async def test_a_restarted_storage_gets_its_lost_entries_again(tmp_path: Path) -> None:
     state: list[Applied] = []
-
     async with member(tmp_path):
-        api = FakeApi(tmp_path)
-        loop = asyncio.get_running_loop()
-        with closing(api):
-            api.attach(loop)
+        with FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
             for generation in range(5):
                 durable = state[len(state) // 2].index - 1 if state else 0
-                storage = FakeStorage(tmp_path, state, durable)
-                with closing(storage):
-                    storage.attach(loop)
+                with FakeStorage(tmp_path, state, durable):
                     for i in range(20):
                         api.propose(b"%d.%d" % (generation, i))
                     await grown(state, 20 * (generation + 1))
@@ -71,11 +59,8 @@ async def test_a_restarted_storage_gets_its_lost_entries_again(tmp_path: Path) -
 
 
 async def test_storage_may_be_ahead_of_its_greeting_after_consensus_restarts(tmp_path: Path) -> None:
-    storage, api = FakeStorage(tmp_path, []), FakeApi(tmp_path)
-    storage.is_lazy = True
-    with closing(storage, api):
-        for neighbour in (storage, api):
-            neighbour.attach(asyncio.get_running_loop())
+    with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
+        storage.is_lazy = True
         for generation in range(3):
             api.poll()
             api.roles.clear()  # announcements of the previous consensus are void
@@ -91,8 +76,8 @@ async def test_storage_may_be_ahead_of_its_greeting_after_consensus_restarts(tmp
 
 async def test_a_compacted_log_without_its_database_is_rejected(tmp_path: Path) -> None:
     async with member(tmp_path) as driver:
-        storage = FakeStorage(tmp_path, [], durable_index=1000)
-        with closing(storage):
-            storage.attach(asyncio.get_running_loop())
-            with pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"):
-                await asyncio.wait_for(driver.failure, 10)
+        with (
+            FakeStorage(tmp_path, [], durable_index=1000),
+            pytest.raises(OperatorError, match="the database is at log index 1000 and the log ends at"),
+        ):
+            await asyncio.wait_for(driver.failure, 10)

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 from harness.deadlines import until
-from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, closing, grown
+from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown
 from tests.consensus.local_member import local_member
 
 ENTRIES = 100
@@ -15,25 +14,18 @@ ENTRIES = 100
 
 async def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -> None:
     state: list[Applied] = []
-    loop = asyncio.get_running_loop()
-    api = FakeApi(tmp_path)
     async with local_member(tmp_path) as made, AsyncExitStack() as stack:
-        stack.enter_context(closing(api))
+        api = stack.enter_context(FakeApi(tmp_path))
         rebuilding = made.rebuilding
-        storage = FakeStorage(tmp_path, state)
-        with closing(storage):
-            api.attach(loop)
-            storage.attach(loop)
+        with FakeStorage(tmp_path, state):
             await until(lambda: api.channel.opened)
             for number in range(ENTRIES):
                 api.propose(b"%d" % number)
             await grown(state, ENTRIES)
             assert (rebuilding.rebuilt, rebuilding.is_waiting) == (0, False)
         for times in (1, 2):
-            storage = FakeStorage(tmp_path, state)
-            storage.is_anew = True
-            with closing(storage):
-                storage.attach(loop)
+            with FakeStorage(tmp_path, state) as storage:
+                storage.is_anew = True
                 await until(lambda: rebuilding.rebuilt == times)  # noqa: B023 - awaited at once
                 assert len(state) == ENTRIES
                 assert not rebuilding.is_waiting
@@ -41,19 +33,13 @@ async def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -
 
 async def test_a_storage_without_its_last_rows_is_not_counted_as_rebuilt(tmp_path: Path) -> None:
     state: list[Applied] = []
-    loop = asyncio.get_running_loop()
     async with local_member(tmp_path) as made:
         rebuilding = made.rebuilding
-        storage, api = FakeStorage(tmp_path, state), FakeApi(tmp_path)
-        with closing(storage, api):
-            storage.attach(loop)
-            api.attach(loop)
+        with FakeStorage(tmp_path, state), FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
             api.propose(b"a")
             await grown(state, 1)
-        storage = FakeStorage(tmp_path, state)
-        with closing(storage):
-            storage.attach(loop)
+        with FakeStorage(tmp_path, state):
             await grown(state, 1)
             await until(lambda: made.driver.stream.has(made.driver.core.commit_index))
             rebuilding.advance(0.0)
