@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -63,11 +64,6 @@ class FakeChannel:
         return [unpack_results(body)[0] for body in self.sent]
 
 
-class FakeEndpoint:
-    def __init__(self, workers: int) -> None:
-        self.channels = {Address(Part.API, number): FakeChannel() for number in range(workers)}
-
-
 class FakeReaders:
     """Delivers each requested result at once."""
 
@@ -75,14 +71,31 @@ class FakeReaders:
         deliver(work.read())
 
 
+def answers_to(*workers: FakeChannel) -> Answers:
+    endpoint = SimpleNamespace(channels={Address(Part.API, number): each for number, each in enumerate(workers)})
+    return Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+
+
+@pytest.fixture
+def worker() -> FakeChannel:
+    """The channel to a worker that accepts answers in parts."""
+    channel = FakeChannel()
+    channel.knows_result_parts = True
+    return channel
+
+
+@pytest.fixture
+def answers(worker: FakeChannel) -> Answers:
+    return answers_to(worker)
+
+
 def test_a_worker_that_takes_nothing_holds_up_the_large_answers_of_no_other() -> None:
-    endpoint = FakeEndpoint(2)
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+    stuck, other = FakeChannel(), FakeChannel()
+    answers = answers_to(stuck, other)
     large = rpc_pb2.RangeResponse(count=1).SerializeToString() * LATE_BACKLOG_BYTES
     for number in range(4):
         origin = Origin(1, INCARNATION, number % 2)
         answers.reply(origin, number, [Deferred(Task(0, lambda: large))])
-    stuck, other = endpoint.channels.values()
     answers.send_late()
     assert ([0], [1]) == (stuck.numbers, other.numbers)
     other.taken()
@@ -95,11 +108,7 @@ def test_a_worker_that_takes_nothing_holds_up_the_large_answers_of_no_other() ->
     assert not answers.is_late
 
 
-def test_a_small_answer_goes_between_the_parts_of_a_large_one() -> None:
-    endpoint = FakeEndpoint(1)
-    (worker,) = endpoint.channels.values()
-    worker.knows_result_parts = True
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+def test_a_small_answer_goes_between_the_parts_of_a_large_one(answers: Answers, worker: FakeChannel) -> None:
     pieces = [b"a" * 1000, b"b" * (5 * PART_BYTES), *[b"c" * 1000] * 1000]
     origin = Origin(1, INCARNATION, 0)
     answers.reply(origin, 1, [Deferred(Task(0, cast(Any, lambda: pieces)))])
@@ -117,9 +126,8 @@ def test_a_small_answer_goes_between_the_parts_of_a_large_one() -> None:
 
 
 def test_many_answers_of_medium_size_leave_in_several_frames() -> None:
-    endpoint = FakeEndpoint(1)
-    (worker,) = endpoint.channels.values()
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+    worker = FakeChannel()
+    answers = answers_to(worker)
     bodies = [bytes((number,)) * 100_000 for number in range(50)]
     answers.reply(Origin(1, INCARNATION, 0), 1, [pack_result(0, body) for body in bodies])
     while answers.is_late:
@@ -129,11 +137,7 @@ def test_many_answers_of_medium_size_leave_in_several_frames() -> None:
     assert [(at, [(0, body)]) for at, body in enumerate(bodies)] == [unpack_results(one)[2:] for one in worker.sent]
 
 
-def test_the_rest_of_a_large_answer_is_dropped_when_its_worker_restarts() -> None:
-    endpoint = FakeEndpoint(1)
-    (worker,) = endpoint.channels.values()
-    worker.knows_result_parts = True
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+def test_the_rest_of_a_large_answer_is_dropped_when_its_worker_restarts(answers: Answers, worker: FakeChannel) -> None:
     answers.reply(Origin(1, INCARNATION, 0), 1, [pack_result(0, b"x" * (5 * PART_BYTES))])
     answers.send_late()
     worker.peer_incarnation += 1
@@ -142,11 +146,7 @@ def test_the_rest_of_a_large_answer_is_dropped_when_its_worker_restarts() -> Non
     assert (1, []) == (len(worker.parts), worker.sent)
 
 
-def test_an_answer_is_sent_while_it_is_being_read() -> None:
-    endpoint = FakeEndpoint(1)
-    (worker,) = endpoint.channels.values()
-    worker.knows_result_parts = True
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+def test_an_answer_is_sent_while_it_is_being_read(answers: Answers, worker: FakeChannel) -> None:
     flow = Flow()
     answers.reply(Origin(1, INCARNATION, 0), 1, [Deferred(Task(0, cast(Any, lambda: flow)))])
     flow.add(b"a" * PART_BYTES)
@@ -172,12 +172,10 @@ def test_the_last_bytes_of_a_paced_answer_are_its_last_part_before_the_reader_ha
     assert flow.is_over
 
 
-def test_an_answer_that_is_too_large_becomes_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_answer_that_is_too_large_becomes_an_error(
+    answers: Answers, worker: FakeChannel, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(flows, "ANSWER_BYTES_MAX", 3 * PART_BYTES)
-    endpoint = FakeEndpoint(1)
-    (worker,) = endpoint.channels.values()
-    worker.knows_result_parts = True
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
     pieces = [b"a" * PART_BYTES] * 4
     answers.reply(Origin(1, INCARNATION, 0), 1, [Deferred(Task(0, cast(Any, lambda: pieces)))])
     answers.send_late()
@@ -186,11 +184,7 @@ def test_an_answer_that_is_too_large_becomes_an_error(monkeypatch: pytest.Monkey
     assert b"trying to send message larger than max (1048576 vs. 786432)" in text
 
 
-def test_large_answers_take_turns_on_a_slow_channel() -> None:
-    endpoint = FakeEndpoint(1)
-    (worker,) = endpoint.channels.values()
-    worker.knows_result_parts = True
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+def test_large_answers_take_turns_on_a_slow_channel(answers: Answers, worker: FakeChannel) -> None:
     for number, letter in enumerate((b"a", b"b", b"c")):
         answers.reply(Origin(1, INCARNATION, 0), number, [pack_result(0, letter * (5 * PART_BYTES))])
     for _ in range(6):
@@ -199,11 +193,7 @@ def test_large_answers_take_turns_on_a_slow_channel() -> None:
     assert b"abcabc" == b"".join(part[:1] for _, part in worker.parts)
 
 
-def test_the_answer_to_a_repeated_request_replaces_the_first_one() -> None:
-    endpoint = FakeEndpoint(1)
-    (worker,) = endpoint.channels.values()
-    worker.knows_result_parts = True
-    answers = Answers(cast(Endpoint, endpoint), cast(Readers, FakeReaders()), cast(Vacuum, None), Waits())
+def test_the_answer_to_a_repeated_request_replaces_the_first_one(answers: Answers, worker: FakeChannel) -> None:
     for letter in (b"a", b"b"):
         answers.reply(Origin(1, INCARNATION, 0), 1, [pack_result(0, letter * (3 * PART_BYTES))])
         answers.send_late()

@@ -303,11 +303,15 @@ def test_a_physical_compaction_is_answered_after_the_deletion(ring: Ring) -> Non
     assert (1,) == ring.state.database.connection.execute("SELECT count(*) FROM history").fetchone()
 
 
-def test_a_defragmentation_does_not_interrupt_other_work(ring: Ring) -> None:
+def free_many_pages(ring: Ring) -> None:
     for number in range(10):
         ring.entry(*[put(b"k%d" % number, b"v" * 2000)] * 100)
     ring.results(10)
     compact(ring, 1001)
+
+
+def test_a_defragmentation_does_not_interrupt_other_work(ring: Ring) -> None:
+    free_many_pages(ring)
     before = ring.state.database.size_bytes
     assert before > 2_000_000
     ring.read(pack_command(Op.DEFRAGMENT, b""), get(b"k1"), number=8, kind=Kind.LOCAL)
@@ -320,10 +324,7 @@ def test_a_defragmentation_does_not_interrupt_other_work(ring: Ring) -> None:
 @pytest.mark.parametrize("is_busy", [True, False])
 def test_a_defragmentation_beside_requests_syncs_in_small_steps(ring: Ring, monkeypatch, is_busy: bool) -> None:
     monkeypatch.setattr(background, "BUSY_S", 1e9 if is_busy else -1)
-    for number in range(10):
-        ring.entry(*[put(b"k%d" % number, b"v" * 2000)] * 100)
-    ring.results(10)
-    compact(ring, 1001)
+    free_many_pages(ring)
     assert 0 == ring.state.database.durable_index
     ring.read(pack_command(Op.DEFRAGMENT, b""), number=8, kind=Kind.LOCAL)
     ring.results()
@@ -331,10 +332,7 @@ def test_a_defragmentation_beside_requests_syncs_in_small_steps(ring: Ring, monk
 
 
 def test_many_free_pages_are_released_after_a_start(ring: Ring) -> None:
-    for number in range(10):
-        ring.entry(*[put(b"k%d" % number, b"v" * 2000)] * 100)
-    ring.results(10)
-    compact(ring, 1001)
+    free_many_pages(ring)
     for megabytes, begins in ((0, False), (100, False), (1, True)):
         ring.stop_storage()
         ring.defrag_megabytes = megabytes

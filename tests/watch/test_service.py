@@ -145,6 +145,16 @@ def node(tmp_path: Path) -> Iterator[Neighbours]:
         neighbours.close()
 
 
+@pytest.fixture
+def waiter(node: Neighbours) -> Waiter:
+    """A synced watcher of the key a."""
+    waiter = Waiter()
+    node.watches.enter(waiter)
+    node.watch(waiter, b"a")
+    node.until(lambda: waiter.synced == 1)
+    return waiter
+
+
 def test_past_and_new_events_arrive_once_and_in_order(node: Neighbours) -> None:
     for number in range(5):
         node.put(b"k%d" % number)
@@ -157,11 +167,7 @@ def test_past_and_new_events_arrive_once_and_in_order(node: Neighbours) -> None:
     assert waiter.keys == [(b"k1", 3), (b"k2", 4), (b"k3", 5), (b"k4", 6), (b"k9", 7)]
 
 
-def test_a_restart_of_watch_only_delays_events(node: Neighbours) -> None:
-    waiter = Waiter()
-    node.watches.enter(waiter)
-    node.watch(waiter, b"a")
-    node.until(lambda: waiter.synced == 1)
+def test_a_restart_of_watch_only_delays_events(node: Neighbours, waiter: Waiter) -> None:
     node.put(b"a")
     node.until(lambda: len(waiter.keys) == 1)
     node.restart_watch()
@@ -172,11 +178,7 @@ def test_a_restart_of_watch_only_delays_events(node: Neighbours) -> None:
     assert waiter.keys == [(b"a", 2), (b"a", 3), (b"a", 4)]
 
 
-def test_events_unpublished_at_a_restart_of_storage_are_read_from_history(node: Neighbours) -> None:
-    waiter = Waiter()
-    node.watches.enter(waiter)
-    node.watch(waiter, b"a")
-    node.until(lambda: waiter.synced == 1)
+def test_events_unpublished_at_a_restart_of_storage_are_read_from_history(node: Neighbours, waiter: Waiter) -> None:
     node.storage.close()
     node.store.txn([(b"a", b"unseen")])
     node.start_storage()
@@ -186,11 +188,7 @@ def test_events_unpublished_at_a_restart_of_storage_are_read_from_history(node: 
     assert waiter.keys == [(b"a", 2), (b"a", 3)]
 
 
-def test_a_compaction_while_watch_is_down_is_reported_to_its_watchers(node: Neighbours) -> None:
-    waiter = Waiter()
-    node.watches.enter(waiter)
-    node.watch(waiter, b"a")
-    node.until(lambda: waiter.synced == 1)
+def test_a_compaction_while_watch_is_down_is_reported_to_its_watchers(node: Neighbours, waiter: Waiter) -> None:
     node.watch_endpoint.close()
     for _ in range(5):
         node.put(b"a")
@@ -200,11 +198,7 @@ def test_a_compaction_while_watch_is_down_is_reported_to_its_watchers(node: Neig
     assert waiter.keys == [(b"compacted", 5)]
 
 
-def test_the_metrics_count_groups_and_streams(node: Neighbours) -> None:
-    waiter = Waiter()
-    node.watches.enter(waiter)
-    node.watch(waiter, b"a")
-    node.until(lambda: waiter.synced == 1)
+def test_the_metrics_count_groups_and_streams(node: Neighbours, waiter: Waiter) -> None:
     node.put(b"a")
     node.until(lambda: len(waiter.keys) == 1)
     node.api.channels[Address(Part.WATCH)].send(Kind.METRICS_READ, bytes(8))

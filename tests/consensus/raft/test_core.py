@@ -114,9 +114,8 @@ def test_replay_reads_uncached_entries_from_storage() -> None:
     assert [e.index for r in settle(core) for e in r.committed] == [2, 3, 4]
 
 
-def test_a_lagging_follower_gets_entries_from_disk_or_else_a_snapshot() -> None:
-    entries = entries_of([1, 1, 1, 1])
-    storage = ListStorage(entries, base=1)
+def leader_without_cache(storage: ListStorage) -> RaftCore:
+    """A new leader whose first four entries are not in memory."""
     core = RaftCore(
         RaftConfig(id=1, pre_vote=False),
         random.Random(1),
@@ -131,6 +130,11 @@ def test_a_lagging_follower_gets_entries_from_disk_or_else_a_snapshot() -> None:
     settle(core)
     core.step(VoteResp(2, 1, core.term, True))
     settle(core)
+    return core
+
+
+def test_a_lagging_follower_gets_entries_from_disk_or_else_a_snapshot() -> None:
+    core = leader_without_cache(ListStorage(entries_of([1, 1, 1, 1]), base=1))
     sent = reply(core, AppendReject(2, 1, core.term, 4, 2, 1))
     assert [[e.index for e in m.entries] for m in sent if isinstance(m, Append)] == [[3, 4]]
     core.step(AppendReject(3, 1, core.term, 4, 0, 0))
@@ -145,21 +149,7 @@ def test_old_answers_do_not_restart_probing_or_a_snapshot() -> None:
     settle(leader)
     leader.step(AppendReject(2, 1, leader.term, 2, 1, 1))
     assert leader.progress()[2].state is ProgressState.REPLICATE
-    storage = ListStorage(entries_of([1, 1, 1, 1]), base=3)
-    behind = RaftCore(
-        RaftConfig(id=1, pre_vote=False),
-        random.Random(1),
-        hard_state=HardState(1, 0, 4),
-        conf_state=THREE,
-        base_index=4,
-        base_term=1,
-        storage=storage,
-        applied_index=4,
-    )
-    behind.campaign()
-    settle(behind)
-    behind.step(VoteResp(2, 1, behind.term, True))
-    settle(behind)
+    behind = leader_without_cache(ListStorage(entries_of([1, 1, 1, 1]), base=3))
     behind.step(AppendReject(3, 1, behind.term, 4, 0, 0))
     assert [ready.snapshot_peers for ready in settle(behind)] == [[3]]
     behind.step(AppendAck(3, 1, behind.term, 1))
