@@ -5,12 +5,27 @@ from __future__ import annotations
 import shutil
 import tempfile
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from quorate.storage import commits
+from tests.storage.member import Member
 from tests.storage.ring import Ring
+
+
+@pytest.fixture
+def member(tmp_path: Path) -> Iterator[Member]:
+    """An empty member. A module that needs keys in it extends this fixture."""
+    with closing(Member(tmp_path / "db")) as member:
+        yield member
+
+
+@pytest.fixture
+def other(tmp_path: Path) -> Iterator[Member]:
+    with closing(Member(tmp_path / "other")) as member:
+        yield member
 
 
 @pytest.fixture

@@ -201,8 +201,7 @@ def test_with_a_full_disk_no_waiting_request_is_forgotten(
 
 
 @pytest.mark.parametrize("is_whole", [False, True])
-def test_a_compaction_that_a_full_disk_reverted_is_repeated(tmp_path: Path, is_whole: bool) -> None:
-    member = Member(tmp_path / "db")
+def test_a_compaction_that_a_full_disk_reverted_is_repeated(member: Member, is_whole: bool) -> None:
     for number in range(3 * SLICE_RECORDS + 10):
         member.put(b"k", b"%d" % number)
     member.delete(b"k")
@@ -224,4 +223,3 @@ def test_a_compaction_that_a_full_disk_reverted_is_repeated(tmp_path: Path, is_w
         member.compaction.advance()
     member.state.commit()
     assert (2,) == execute("SELECT count(*) FROM history WHERE key = ?", (b"k",)).fetchone()
-    member.close()

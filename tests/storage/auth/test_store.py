@@ -1,7 +1,6 @@
 """Users, roles, tokens: the rule and the error of every command, and its effect on the auth revision."""
 
 import base64
-from collections.abc import Callable
 from typing import cast
 
 import pytest
@@ -11,9 +10,10 @@ from quorate.proto import auth_pb2, rpc_pb2
 from quorate.storage.auth.access import Access
 from quorate.storage.auth.store import AuthStore, Change
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import EtcdError
 from quorate.wire.identity import Caller, Credentials, TokenGrant
 from quorate.wire.messages import Op
+from tests.storage.refusals import fails
 
 HASH = base64.b64encode(b"$2b$10$hash").decode()
 TTL_MS = 300_000
@@ -65,12 +65,6 @@ def in_branch(branch: str, *operations: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest
 
 def at(store: AuthStore, name: str) -> Caller:
     return Caller(name, store.revision)
-
-
-def fails(error: EtcdError, call: Callable[[], object]) -> None:
-    with pytest.raises(CallFailed) as failure:
-        call()
-    assert error == failure.value.error
 
 
 def test_the_auth_revision_starts_at_one_and_counts_only_changes() -> None:

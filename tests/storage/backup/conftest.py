@@ -14,14 +14,12 @@ from tests.storage.member import Member
 
 
 @pytest.fixture
-def member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
+def member(member: Member, monkeypatch: pytest.MonkeyPatch) -> Member:
     monkeypatch.setenv("PYTHONPATH", servers.quorate().environment["PYTHONPATH"])
-    made = Member(tmp_path / "db")
     for number in range(KEYS):
-        made.put(b"k%03d" % number, VALUE)
-    made.state.commit()
-    yield made
-    made.close()
+        member.put(b"k%03d" % number, VALUE)
+    member.state.commit()
+    return member
 
 
 @pytest.fixture

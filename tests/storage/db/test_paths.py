@@ -60,12 +60,10 @@ def test_all_parts_open_the_same_database_file(directory: Path, monkeypatch: pyt
     assert [directory] == list((directory.parent).iterdir()), "no other file was made"
 
 
-def test_a_path_with_two_leading_slashes_names_no_host(tmp_path: Path) -> None:
-    member = Member(tmp_path / "db")
+def test_a_path_with_two_leading_slashes_names_no_host(member: Member) -> None:
     member.put(b"k", b"v")
     member.state.commit()
     assert 1 == restoration.contents(Path(f"/{member.path}")).live_keys
-    member.close()
 
 
 def test_a_relative_path_starts_at_the_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

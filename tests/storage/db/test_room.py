@@ -87,8 +87,7 @@ def test_the_check_for_space_leaves_no_file(tmp_path: Path) -> None:
     assert space.has_room(tmp_path / "absent"), "that is another fault"
 
 
-def test_a_wal_that_grew_while_it_was_read_shrinks_again(tmp_path: Path) -> None:
-    member = Member(tmp_path / "db")
+def test_a_wal_that_grew_while_it_was_read_shrinks_again(member: Member) -> None:
     wal = schema.wal_of(member.path)
     with closing(schema.open_reader(member.path)) as reader:
         reader.execute("BEGIN")
@@ -102,4 +101,3 @@ def test_a_wal_that_grew_while_it_was_read_shrinks_again(tmp_path: Path) -> None
     member.put(b"k")
     member.state.commit()
     assert wal.stat().st_size <= schema.WAL_BYTES_KEPT
-    member.close()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -17,12 +18,13 @@ from tests.storage.member import Member
 
 
 @pytest.fixture
-def member(tmp_path: Path) -> Member:
+def member(tmp_path: Path) -> Iterator[Member]:
     made = Member(tmp_path / "snap" / "db")
     for number in range(300):
         made.put(b"k%03d" % (number % 100), b"v" * 300)
     made.state.commit()
-    return made
+    yield made
+    made.close()
 
 
 def test_a_snapshot_has_all_committed_rows_and_its_index(member: Member) -> None:
@@ -31,7 +33,6 @@ def test_a_snapshot_has_all_committed_rows_and_its_index(member: Member) -> None
     assert (300, 3) == (image.index, image.term)
     assert "000000000000012c.image.db" == image.path.name
     snapshot.check(image.path, 300)
-    member.close()
 
 
 def test_an_installed_snapshot_restores_the_state(member: Member, tmp_path: Path) -> None:
@@ -46,7 +47,6 @@ def test_an_installed_snapshot_restores_the_state(member: Member, tmp_path: Path
     assert 301 == other.state.store.revision
     assert member.range(b"k", b"l") == other.range(b"k", b"l")
     assert not image.path.exists()
-    member.close()
     other.close()
 
 
@@ -74,14 +74,12 @@ def test_a_snapshot_is_synced_before_it_replaces_the_database(
     monkeypatch.setattr(os, "replace", replaced)
     snapshot.install(image.path, database)
     assert [("sync", str(image.path)), ("replace", str(database)), ("sync", str(database.parent))] == steps
-    member.close()
 
 
 def test_a_snapshot_with_an_alarm_is_valid(member: Member) -> None:
     member.state.alarms.activate(5, rpc_pb2.NOSPACE)
     member.state.commit()
     snapshot.check(snapshot.create(member.state.database).path, 300)  # raises if the snapshot is damaged
-    member.close()
 
 
 def test_only_the_last_snapshot_is_kept(member: Member) -> None:
@@ -91,7 +89,6 @@ def test_only_the_last_snapshot_is_kept(member: Member) -> None:
     second = snapshot.create(member.state.database)
     assert not first.path.exists()
     assert second.path.exists()
-    member.close()
 
 
 def test_a_snapshot_that_is_not_a_database_is_rejected(member: Member) -> None:
@@ -102,7 +99,6 @@ def test_a_snapshot_that_is_not_a_database_is_rejected(member: Member) -> None:
     with pytest.raises(BadSnapshot):
         snapshot.check(image.path, 300)
     assert not image.path.exists()
-    member.close()
 
 
 def test_a_snapshot_can_be_taken_while_a_read_blocks_checkpoints(
@@ -118,14 +114,12 @@ def test_a_snapshot_can_be_taken_while_a_read_blocks_checkpoints(
     reader.close()
     assert 301 == image.index
     snapshot.check(image.path, 301)
-    member.close()
 
 
 def test_a_snapshot_of_another_index_is_refused(member: Member) -> None:
     image = snapshot.create(member.state.database)
     with pytest.raises(BadSnapshot, match="stands at index 300, not at 299"):
         snapshot.check(image.path, 299)
-    member.close()
 
 
 def test_no_checkpoint_starts_while_the_file_is_copied(member: Member) -> None:
@@ -140,7 +134,6 @@ def test_no_checkpoint_starts_while_the_file_is_copied(member: Member) -> None:
         member.state.commit()
         assert size == member.path.stat().st_mtime_ns
     assert database.checkpoint_is_due
-    member.close()
 
 
 def test_a_checkpoint_does_not_wait_for_a_copy_of_the_file(member: Member) -> None:
@@ -161,7 +154,6 @@ def test_a_checkpoint_does_not_wait_for_a_copy_of_the_file(member: Member) -> No
     database.start_checkpoint()
     database.wait_for_checkpoint()
     assert database.marks.applied_index == database.durable_index
-    member.close()
 
 
 def test_a_start_deletes_incomplete_files(tmp_path: Path) -> None:

@@ -6,7 +6,6 @@ Defragmentation returns free pages in slices of the configured size.
 from __future__ import annotations
 
 import time
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -36,9 +35,8 @@ def test_a_long_slice_is_followed_by_a_longer_pause(monkeypatch: pytest.MonkeyPa
     assert not rest.is_on
 
 
-def test_a_slice_releases_pages_up_to_its_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_slice_releases_pages_up_to_its_limit(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(upkeep, "next_size", lambda size, *_: size)  # as if each took the right time
-    member = Member(tmp_path / "db")
     for number in range(400):
         member.put(b"k%03d" % number, bytes(8192))
     database = member.state.database
@@ -55,4 +53,3 @@ def test_a_slice_releases_pages_up_to_its_limit(tmp_path: Path, monkeypatch: pyt
     assert -(-free // upkeep.SLICE_PAGES) == slices
     assert database.size_bytes == database.size_in_use_bytes
     assert (sum(work.seconds.counts), work.seconds.total > 0) == (1, True)
-    member.close()

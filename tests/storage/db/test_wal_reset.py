@@ -48,9 +48,8 @@ def by_vacuum(member: Member) -> None:
 @pytest.mark.parametrize("write", [by_commit, by_vacuum])
 @pytest.mark.parametrize("is_copy", [True, False], ids=["a copy's", "the loop's"])
 def test_nothing_is_written_to_the_wal_during_a_checkpoint(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, write: Callable[[Member], None], is_copy: bool
+    member: Member, monkeypatch: pytest.MonkeyPatch, write: Callable[[Member], None], is_copy: bool
 ) -> None:
-    member = Member(tmp_path / "db")
     database = member.state.database
     wal = Path(f"{member.path}-wal")
 
@@ -75,11 +74,9 @@ def test_nothing_is_written_to_the_wal_during_a_checkpoint(
         writer.join(SECONDS)
         assert not writer.is_alive()
     database.wait_for_checkpoint()
-    member.close()
 
 
-def test_a_large_transaction_touches_the_wal_only_when_it_is_committed(tmp_path: Path) -> None:
-    member = Member(tmp_path / "db")
+def test_a_large_transaction_touches_the_wal_only_when_it_is_committed(member: Member) -> None:
     wal = Path(f"{member.path}-wal")
     before = wal.read_bytes()
     for number in range(60):
@@ -88,7 +85,6 @@ def test_a_large_transaction_touches_the_wal_only_when_it_is_committed(tmp_path:
     assert before == wal.read_bytes()
     member.state.commit()
     assert before != wal.read_bytes()
-    member.close()
 
 
 def test_a_checkpoint_beyond_the_wal_is_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

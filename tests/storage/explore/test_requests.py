@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -18,13 +16,6 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.storage.explore.requests import ask, grant
 from tests.storage.member import Member
-
-
-@pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
-    member = Member(tmp_path / "db")
-    yield member
-    member.close()
 
 
 def tree(member: Member, prefix: bytes = b"", identity: bytes = b"", **options: Any) -> list[tuple[bytes, int, int]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,28 +11,16 @@ from quorate.proto import auth_pb2, rpc_pb2
 from quorate.storage.machine.apply import EXPIRE, UnknownCommand
 from quorate.storage.machine.headers import MALFORMED, failed
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, Origin, chunks_of, pack_chunk, pack_command
 from quorate.wire.requests import PUT_COST_BYTES, check_txn, txn_cost
 from tests.storage.member import CLUSTER_ID, MEMBER_ID, ORIGIN, Member
+from tests.storage.refusals import fails
 
 ABSENT = rpc_pb2.Compare(key=b"absent", target=rpc_pb2.Compare.VERSION, version=1)  # this compare is false
 
 ALARM = rpc_pb2.AlarmRequest
-
-
-@pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "db")
-    yield made
-    made.close()
-
-
-def fails_with(error: EtcdError, call: Any, *arguments: Any, **options: Any) -> None:
-    with pytest.raises(CallFailed) as failure:
-        call(*arguments, **options)
-    assert error == failure.value.error
 
 
 def alarm(member: Member, action: Any, kind: Any, member_id: int = MEMBER_ID) -> list[tuple[int, int]]:
@@ -67,10 +54,10 @@ def test_without_space_only_commands_that_free_some_are_accepted(member: Member)
     member.put(b"a")
     member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=10))
     alarm(member, ALARM.ACTIVATE, rpc_pb2.NOSPACE)
-    fails_with(errors.NO_SPACE, member.put, b"a", b"v")
-    fails_with(errors.NO_SPACE, member.put, b"a", prev_kv=True)
-    fails_with(errors.NO_SPACE, member.apply, Op.TXN, put_txn(b"a"))
-    fails_with(errors.NO_SPACE, member.apply, Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=2, TTL=10))
+    fails(errors.NO_SPACE, member.put, b"a", b"v")
+    fails(errors.NO_SPACE, member.put, b"a", prev_kv=True)
+    fails(errors.NO_SPACE, member.apply, Op.TXN, put_txn(b"a"))
+    fails(errors.NO_SPACE, member.apply, Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=2, TTL=10))
     assert 1 == member.range(b"a").count
     assert 1 == member.delete(b"a").deleted
     member.apply(Op.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=1))
@@ -83,11 +70,11 @@ def test_without_space_only_commands_that_free_some_are_accepted(member: Member)
 def test_a_corrupt_cluster_accepts_no_changes(member: Member) -> None:
     member.put(b"a")
     alarm(member, ALARM.ACTIVATE, rpc_pb2.CORRUPT)
-    fails_with(errors.CORRUPT, member.put, b"a")
-    fails_with(errors.CORRUPT, member.delete, b"a")
-    fails_with(errors.CORRUPT, member.apply, Op.TXN, put_txn(b"a"))
-    fails_with(errors.CORRUPT, member.compact, 2)
-    fails_with(errors.CORRUPT, member.apply, Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=2, TTL=10))
+    fails(errors.CORRUPT, member.put, b"a")
+    fails(errors.CORRUPT, member.delete, b"a")
+    fails(errors.CORRUPT, member.apply, Op.TXN, put_txn(b"a"))
+    fails(errors.CORRUPT, member.compact, 2)
+    fails(errors.CORRUPT, member.apply, Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=2, TTL=10))
     assert 1 == member.range(b"a").count
 
 
@@ -110,7 +97,7 @@ def test_a_put_that_reaches_the_quota_is_applied_but_gets_an_error(tmp_path: Pat
         for number in range(100):
             member.put(b"k%d" % number, b"v" * 10_000)
 
-    fails_with(errors.NO_SPACE, fill)
+    fails(errors.NO_SPACE, fill)
     assert member.state.space.wants_alarm
     store = member.state.store
     assert store.revision == len(store.index.live) + 1 == len(member.log) + 1
@@ -118,16 +105,16 @@ def test_a_put_that_reaches_the_quota_is_applied_but_gets_an_error(tmp_path: Pat
 
 
 def test_an_alarm_of_an_unknown_kind_is_rejected(member: Member) -> None:
-    fails_with(errors.UNKNOWN_ALARM, alarm, member, ALARM.ACTIVATE, 125)
+    fails(errors.UNKNOWN_ALARM, alarm, member, ALARM.ACTIVATE, 125)
     assert [] == alarm(member, ALARM.DEACTIVATE, 125)
     assert [] == alarm(member, ALARM.GET, rpc_pb2.NONE)
 
 
 def test_storage_also_rejects_a_pair_without_a_key(member: Member) -> None:
     """api rejects such a put first. An entry from another member could still create a record that nobody can read."""
-    fails_with(errors.EMPTY_KEY, member.put, b"")
-    fails_with(errors.EMPTY_KEY, member.put, b"", b"value")
-    fails_with(errors.EMPTY_KEY, member.apply, Op.TXN, put_txn(b""))
+    fails(errors.EMPTY_KEY, member.put, b"")
+    fails(errors.EMPTY_KEY, member.put, b"", b"value")
+    fails(errors.EMPTY_KEY, member.apply, Op.TXN, put_txn(b""))
     assert 1 == member.state.store.revision
 
 
@@ -150,7 +137,7 @@ def test_ignore_value_fails_for_a_key_deleted_in_the_transaction(member: Member,
     branch.add().request_delete_range.CopyFrom(rpc_pb2.DeleteRangeRequest(key=b"a", range_end=b"\0"))
     txn.success.add().request_put.CopyFrom(rpc_pb2.PutRequest(key=b"a", **{kept: True}))  # type: ignore[arg-type]
     check_txn(txn)
-    fails_with(errors.KEY_NOT_FOUND, member.apply, Op.TXN, txn)
+    fails(errors.KEY_NOT_FOUND, member.apply, Op.TXN, txn)
     assert 1 == member.range(b"a").count
     del txn.success[:]
     txn.success.add().request_delete_range.CopyFrom(rpc_pb2.DeleteRangeRequest(key=b"a", range_end=b"A"))
@@ -203,8 +190,8 @@ def test_an_explicitly_empty_value_is_stored_as_none(member: Member) -> None:
 
 @pytest.mark.parametrize("body", [b"\x0a\x05a", b"\x0a\x01a\x12\x05v", b"\xff\xff\xff", b"\x0a\x01a\x12\x85", b"\x0a"])
 def test_an_undecodable_command_changes_nothing(member: Member, body: bytes) -> None:
-    fails_with(errors.MALFORMED_REQUEST, member.apply, Op.PUT, body)
-    fails_with(errors.MALFORMED_REQUEST, member.ask, Op.RANGE, body)
+    fails(errors.MALFORMED_REQUEST, member.apply, Op.PUT, body)
+    fails(errors.MALFORMED_REQUEST, member.ask, Op.RANGE, body)
     assert 1 == member.state.store.revision
 
 
@@ -267,8 +254,8 @@ def test_a_hash_does_not_depend_on_the_progress_of_a_compaction(member: Member) 
     finished = member.ask(Op.HASH_KV, rpc_pb2.HashKVRequest())
     assert scheduled.hash == finished.hash != whole.hash
     assert finished.hash != member.ask(Op.HASH_KV, rpc_pb2.HashKVRequest(revision=40)).hash
-    fails_with(errors.COMPACTED, member.ask, Op.HASH_KV, rpc_pb2.HashKVRequest(revision=29))
-    fails_with(errors.FUTURE_REV, member.ask, Op.HASH_KV, rpc_pb2.HashKVRequest(revision=54))
+    fails(errors.COMPACTED, member.ask, Op.HASH_KV, rpc_pb2.HashKVRequest(revision=29))
+    fails(errors.FUTURE_REV, member.ask, Op.HASH_KV, rpc_pb2.HashKVRequest(revision=54))
 
 
 # --- auth ------------------------------------------------------------------------------------------------------------

@@ -1,6 +1,6 @@
 """Permission checks of commands and questions: a caller's permissions at every place of the log."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -8,21 +8,16 @@ import pytest
 
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import EtcdError
 from quorate.wire.identity import NODE, UNCHECKED, Caller, Need, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, pack_command
 from quorate.wire.requests import plain_put_end, plain_range_key
 from tests.storage.guarded import Guarded
+from tests.storage.refusals import fails
 
 
 def plain_put_key(body: bytes) -> bytes:
     return body[2 : plain_put_end(body)]
-
-
-def fails(error: EtcdError, call: Callable[[], object]) -> None:
-    with pytest.raises(CallFailed) as failure:
-        call()
-    assert failure.value.error == error
 
 
 @pytest.fixture

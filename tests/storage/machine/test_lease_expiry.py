@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 
 from quorate.node import logs
@@ -18,20 +15,6 @@ from tests.storage.member import Member
 
 LEASE_ID = 7
 TTL_S = 10
-
-
-@pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "db")
-    yield made
-    made.close()
-
-
-@pytest.fixture
-def other(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "other")
-    yield made
-    made.close()
 
 
 def grant(member: Member) -> None:

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
 from struct import pack, unpack
-from typing import Any
 
 import pytest
 
@@ -18,22 +15,9 @@ from quorate.storage.machine.lessor import EXPIRE_RETRY_S, EXPIRIES_A_SECOND_MAX
 from quorate.storage.mvcc.auto_compaction import policy
 from quorate.storage.proposer import Proposer
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op, commands_of
 from tests.storage.member import Member
-
-
-@pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "db")
-    yield made
-    made.close()
-
-
-def fails_with(error: EtcdError, call: Any, *arguments: Any, **options: Any) -> None:
-    with pytest.raises(CallFailed) as failure:
-        call(*arguments, **options)
-    assert error == failure.value.error
+from tests.storage.refusals import fails
 
 
 def grant(member: Member, lease_id: int, ttl: int) -> rpc_pb2.LeaseGrantResponse:
@@ -84,8 +68,8 @@ def test_a_ttl_below_the_minimum_is_raised_to_it(member: Member, asked: int, gra
 
 def test_a_grant_is_refused_for_a_known_id_and_for_too_long_a_time(member: Member) -> None:
     grant(member, 7, 10)
-    fails_with(errors.LEASE_EXIST, grant, member, 7, 10)
-    fails_with(errors.LEASE_TTL_TOO_LARGE, grant, member, 8, TTL_MAX + 1)
+    fails(errors.LEASE_EXIST, grant, member, 7, 10)
+    fails(errors.LEASE_TTL_TOO_LARGE, grant, member, 8, TTL_MAX + 1)
     assert [7] == list(member.state.lessor.leases)
 
 
@@ -104,7 +88,7 @@ def test_revoking_deletes_its_keys_in_one_revision(member: Member) -> None:
         member.put(key, lease=7)
     revoke(member, 7)
     assert (0, 5) == (member.range(b"\0", b"\0").count, member.state.store.revision)
-    fails_with(errors.LEASE_NOT_FOUND, revoke, member, 7)
+    fails(errors.LEASE_NOT_FOUND, revoke, member, 7)
 
 
 def test_a_revision_has_no_more_deletions_than_it_can_number(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -149,8 +133,8 @@ def test_a_deleted_key_is_no_longer_attached(member: Member) -> None:
 
 
 def test_an_unknown_lease_is_reported_before_a_missing_key(member: Member) -> None:
-    fails_with(errors.LEASE_NOT_FOUND, member.put, b"a", lease=9)
-    fails_with(errors.LEASE_NOT_FOUND, member.put, b"a", lease=9, ignore_value=True)
+    fails(errors.LEASE_NOT_FOUND, member.put, b"a", lease=9)
+    fails(errors.LEASE_NOT_FOUND, member.put, b"a", lease=9, ignore_value=True)
 
 
 def test_the_time_to_live_counts_down_and_a_renewal_resets_it(member: Member) -> None:

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 
 from quorate.proto import rpc_pb2
@@ -12,20 +9,6 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import Op
 from tests.storage.member import Member
-
-
-@pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "db")
-    yield made
-    made.close()
-
-
-@pytest.fixture
-def other(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "other")
-    yield made
-    made.close()
 
 
 def put(member: Member, key: bytes, value: bytes = b"v") -> int:

@@ -20,19 +20,17 @@ KEYS = 2000
 
 
 @pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
+def member(member: Member) -> Member:
     """Every key was changed once, in random order, and the changes are compacted."""
-    made = Member(tmp_path / "db")
     keys = [b"k%05d" % number for number in range(KEYS)]
     for key in keys:
-        made.put(key, b"1")
+        member.put(key, b"1")
     random.Random(seeds.fixed(5)).shuffle(keys)
     for key in keys:
-        made.put(key, b"2")
-    made.state.commit()
-    made.compact(made.state.store.revision)
-    yield made
-    made.close()
+        member.put(key, b"2")
+    member.state.commit()
+    member.compact(member.state.store.revision)
+    return member
 
 
 def test_a_slice_ends_when_its_time_is_over(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,7 +1,6 @@
 """An event's previous pair: the pair before the event's revision, whatever the transaction changed in between."""
 
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 
 import pytest
 
@@ -14,13 +13,6 @@ from quorate.wire.watching import HISTORY, HistoryRead, changes_of
 from tests.storage.member import Member
 
 Seen = list[tuple[str, bytes | None]]
-
-
-@pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "db")
-    yield made
-    made.close()
 
 
 def put_and_delete(key: bytes) -> rpc_pb2.TxnRequest:

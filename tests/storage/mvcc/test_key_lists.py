@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -21,21 +20,19 @@ EVERYTHING = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
 
 
 @pytest.fixture(params=[500, 0], ids=["inline", "in slices"])
-def member(tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
+def member(member: Member, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Member:
     """Keys with one version and with hundreds, long keys, leased keys, empty values, and some deleted keys."""
     monkeypatch.setattr(ranges, "INLINE_KEYS_MAX", request.param)
     monkeypatch.setattr(scans, "SLICE_KEYS", 7)
-    made = Member(tmp_path / "db")
     dice = random.Random(seeds.fixed(3))
-    made.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=LEASE, TTL=600))
+    member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=LEASE, TTL=600))
     for number in range(60):
         key = b"k%03d" % number + b"x" * dice.choice([0, 0, 130])
         for _ in range(dice.choice([1, 1, 2, 300])):
-            made.put(key, b"v" * dice.choice([0, 1, 200, 20_000]), lease=dice.choice([0, LEASE]))
+            member.put(key, b"v" * dice.choice([0, 1, 200, 20_000]), lease=dice.choice([0, LEASE]))
         if dice.random() < 0.2:
-            made.delete(key)
-    yield made
-    made.close()
+            member.delete(key)
+    return member
 
 
 def expected(member: Member, **options: int) -> rpc_pb2.RangeResponse:

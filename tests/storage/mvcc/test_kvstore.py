@@ -9,13 +9,6 @@ from harness import seeds
 from quorate.storage.db import database, schema
 from quorate.storage.db.records import MOD_TAG, varint
 from quorate.storage.mvcc import kvstore
-from tests.storage.member import Member
-
-
-@pytest.fixture
-def member(tmp_path):
-    with closing(Member(tmp_path / "db")) as member:
-        yield member
 
 
 @pytest.mark.parametrize("facts_max", [0, 3, 1000])

@@ -1,8 +1,5 @@
 """Ranges of few keys with large values, which the main thread fetches in slices."""
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 
 from quorate.proto import rpc_pb2
@@ -16,14 +13,12 @@ KEYS = [b"k%03d" % number for number in range(100)]
 
 
 @pytest.fixture
-def member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
+def member(member: Member, monkeypatch: pytest.MonkeyPatch) -> Member:
     monkeypatch.setattr(ranges, "INLINE_BYTES_MAX", 1000)
     monkeypatch.setattr(scans, "PART_BYTES", 1000)
-    made = Member(tmp_path / "db")
     for key in KEYS:
-        made.put(key, key * 25)
-    yield made
-    made.close()
+        member.put(key, key * 25)
+    return member
 
 
 def answer_of(page: Page) -> bytes:
