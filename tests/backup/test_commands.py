@@ -84,7 +84,8 @@ def test_a_refusal_is_a_sentence_and_creates_nothing(world, node):
     ]
     for place, words, sentence in refusals:
         result = restore(world, *words, place=place)
-        assert (True, True) == (result.exit_code != 0, sentence in result.stderr), result.stderr
+        assert result.exit_code != 0, result.stderr
+        assert sentence in result.stderr
         assert not (world.directory / "new").exists()
 
 

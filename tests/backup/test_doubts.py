@@ -136,7 +136,8 @@ def test_a_member_that_cannot_read_the_history_ships_nothing(world, key, has_not
     second.restart_shipper()
     request = second.shipper.request_full()
     write(world, first, 40)
-    assert (before, True) == (world.files("*.*"), request.exception(0) is not None)
+    assert before == world.files("*.*")
+    assert request.exception(0) is not None
     assert second.state.problem.startswith("this member ships nothing, because v1/")
 
 
@@ -148,7 +149,8 @@ def test_a_member_with_a_key_replaces_a_shipper_without_one(world):
     write(world, plain, 15)
     assert {True} == {path.read_bytes().startswith(MAGIC) for path in set(world.files("*.*")) - before}
     world.keys = keys
-    assert ("ships nothing" in plain.state.problem, 1) == (True, len(world.histories()))
+    assert "ships nothing" in plain.state.problem
+    assert 1 == len(world.histories())
 
 
 @pytest.mark.parametrize("away_s", [1, 3, 5, 30])

@@ -228,5 +228,6 @@ def test_the_cluster_page_works_without_a_majority(browser: Browser, cluster: Cl
     expect(page.get_by_role("row").filter(has_text="Voter")).to_have_count(3)
     assert not any(node.name in page.content() or node.endpoint in page.inner_text("table") for node in cluster.nodes)
     expired = httpx.get(f"{base}/v1/status", headers={"Authorization": "expired.1"}, trust_env=False, timeout=30).json()
-    assert (expired["findings"][0]["type"], expired["name"], "keys" in expired) == ("no-leader", "", False)
+    assert (expired["findings"][0]["type"], expired["name"]) == ("no-leader", "")
+    assert "keys" not in expired
     visitor.close()

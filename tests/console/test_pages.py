@@ -77,7 +77,8 @@ def test_no_text_is_missing_in_any_language(visitor: Visitor) -> None:
     rules = "".join(path.read_text() for path in (ROOT / "services" / "doctor").glob("*.py"))
     kinds = set(re.findall(r'(?:Finding|Rule)\([^()]*?"(?:bad|warning|good|note)",\s*"([\w-]+)"', rules))
     translated = {name.split(".")[1] for name in texts["zh"] if name.startswith(("finding.", "advice."))}
-    assert (True, set()) == (len(kinds) > 30, kinds - translated)
+    assert len(kinds) > 30
+    assert set() == kinds - translated
 
 
 def test_the_console_is_small() -> None:

@@ -78,7 +78,9 @@ def test_field_names_are_loaded_with_the_first_object_of_kubernetes(visitor: Vis
     page = visitor.open("#/keys/key/app%2Fprod%2Fnginx")
     expect(page.locator("pre.content")).to_be_visible()
     loaded = page.evaluate("performance.getEntriesByType('resource').map(entry => entry.name).join()")
-    assert ("kubernetes.js" in loaded, "kubernetes-fields" in loaded, "yaml" in loaded) == (True, False, False)
+    assert "kubernetes.js" in loaded
+    assert "kubernetes-fields" not in loaded
+    assert "yaml" not in loaded
     go(page, "#/keys/key/%2Fregistry%2Fdeployments%2Fshop%2Fapi")
     expect(page.locator("pre.content")).to_contain_text("kind: Deployment")
     text = page.locator("pre.content").inner_text()

@@ -109,7 +109,8 @@ def test_a_condition_has_its_findings(facts: dict[str, Any], kinds: str) -> None
 @pytest.mark.parametrize("text", [TOO_OLD, "quorate: n3 has another fault"])
 def test_a_caller_without_a_login_gets_no_names_from_errors(text: str) -> None:
     (finding,) = found(**error(text), is_anonymous=True)
-    assert ("bad", False) == (finding.level, "n3" in str(finding))
+    assert "bad" == finding.level
+    assert "n3" not in str(finding)
 
 
 @pytest.mark.parametrize(

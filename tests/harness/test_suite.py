@@ -135,7 +135,8 @@ def test_a_run_without_tests_fails(tmp_path: Path) -> None:
 )
 def test_a_missing_program_fails_in_ci(tmp_path: Path, tests: str, ci: str, status: int) -> None:
     outcome = run(tmp_path, tests, "-rfEs", CI=ci)
-    assert (status, True) == (outcome.status, "no curl" in outcome.output), outcome.output
+    assert status == outcome.status, outcome.output
+    assert "no curl" in outcome.output
 
 
 @pytest.mark.parametrize("given", ["", "77"])

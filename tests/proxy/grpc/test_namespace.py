@@ -171,4 +171,5 @@ def test_every_key_of_a_method_is_rewritten(path: str) -> None:
         assert b"team/door" in rewriter.request(request.SerializeToString()), request
     for answer in _with_one_key(method.output_type, b"team/door"):
         rewritten = rewriter.answer(answer.SerializeToString())
-        assert (b"door" in rewritten, b"team/" in rewritten) == (True, False), answer
+        assert b"door" in rewritten, answer
+        assert b"team/" not in rewritten, answer

@@ -52,4 +52,5 @@ def test_a_slice_releases_pages_up_to_its_limit(member: Member, monkeypatch: pyt
         slices += 1
     assert -(-free // upkeep.SLICE_PAGES) == slices
     assert database.size_bytes == database.size_in_use_bytes
-    assert (sum(work.seconds.counts), work.seconds.total > 0) == (1, True)
+    assert sum(work.seconds.counts) == 1
+    assert work.seconds.total > 0

@@ -39,7 +39,8 @@ async def test_requests_are_passed_on_at_once_and_responses_are_lines() -> None:
         await until(lambda: call.requests)
         call.respond(CREATED)
         start = await exchange.next()
-        assert (200, True) == (start["status"], (b"content-type", b"application/json") in start["headers"])
+        assert 200 == start["status"]
+        assert (b"content-type", b"application/json") in start["headers"]
         assert (await exchange.next())["body"] == b'{"result":{"watch_id":"3","created":true}}\n'
         exchange.send(b'uest":{}}\n', more=False)
         await until(lambda: call.half_closed)

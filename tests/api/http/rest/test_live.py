@@ -198,7 +198,8 @@ def test_a_cursor_of_another_search_is_refused(rest):
         rest.put(key, "1")
     cursor = rest.get("/search", q="cursor/", limit=1)["next"]
     refused = rest.client.get("/search", params={"q": "1", "in": "values", "cursor": cursor})
-    assert (400, True) == (refused.status_code, "cursor is not from a search in values" in refused.text)
+    assert 400 == refused.status_code
+    assert "cursor is not from a search in values" in refused.text
 
 
 def test_a_merge_patch_changes_a_part_of_a_value(rest: Rest) -> None:

@@ -179,7 +179,8 @@ def test_every_json_body_is_checked(member, body, status):
         if any("json" in name for name in operation.get("requestBody", {}).get("content", ())):
             headers = {"Content-Type": "application/json"}
             answer = member.root.request(method, target(path, operation), content=body, headers=headers)
-            assert (status, True) == (answer.status_code, "JSON" in answer.json()["detail"]), (method, path)
+            assert status == answer.status_code, (method, path)
+            assert "JSON" in answer.json()["detail"], (method, path)
 
 
 def test_no_parameter_causes_a_server_error(member):

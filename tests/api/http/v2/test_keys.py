@@ -259,7 +259,8 @@ async def test_a_stream_goes_on_and_skips_nothing(site: Site) -> None:
     await waiting.head()
     for number in range(1, 4):
         await site.ask(f"PUT /a value={number}")
-    assert [f'"value":"{number}"' in await waiting.next() for number in range(4)] == [True] * 4
+    for number in range(4):
+        assert f'"value":"{number}"' in await waiting.next()
     waiting.leave()
     await within(waiting.task)
 
