@@ -6,7 +6,7 @@ import importlib
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import click
 
@@ -48,7 +48,7 @@ class _ShortHelp(cobra.Command):
 
 
 class Command(_ShortHelp):
-    """A command with the global flags. It accepts any number of words and checks their number itself."""
+    """A command with the global flags. The parser accepts any number of words; see `Arity`."""
 
     def __init__(self, name: str, usage: str, parameters: Sequence[click.Parameter], **rest: Any) -> None:
         words = click.Argument(["words"], nargs=-1, type=click.UNPROCESSED)
@@ -82,18 +82,54 @@ def revision_of(settings: Settings, point: int | Time) -> int:
     return revisions.at_time(settings, point.text) + point.is_start
 
 
+class Arity(NamedTuple):
+    """The number of words that a command accepts, and its error texts for other numbers."""
+
+    least: int = 0
+    most: int = sys.maxsize
+    too_few: str = ""
+    too_many: str = ""
+
+    def check(self, words: Sequence[str]) -> None:
+        """Failure if there are too few or too many words."""
+        if not self.least <= len(words) <= self.most:
+            raise bad_arguments(self.too_few if len(words) < self.least else self.too_many)
+
+
+ANY_WORDS: Final = Arity()
+
+
+def exactly(count: int, text: str, too_many: str = "") -> Arity:
+    return Arity(count, count, text, too_many or text)
+
+
+def at_least(count: int, text: str) -> Arity:
+    return Arity(count, too_few=text)
+
+
+def between(least: int, most: int, text: str) -> Arity:
+    return Arity(least, most, text, text)
+
+
 def command(
-    usage: str, *parameters: click.Parameter, name: str | None = None, keeps_dashes: bool = False
+    usage: str,
+    *parameters: click.Parameter,
+    name: str | None = None,
+    takes: Arity = ANY_WORDS,
+    keeps_dashes: bool = False,
 ) -> Callable[[Callable[..., None]], Command]:
     """Make a command from a function (settings, words, **flags). `usage` follows `[flags]` in the usage line.
 
-    With `keeps_dashes`, everything from a `--` on stays in the words, the `--` included.
+    The function runs only with a number of words that `takes` allows. With `keeps_dashes`, everything from a `--` on
+    stays in the words, the `--` included.
     """
 
     def wrap(function: Callable[..., None]) -> Command:
         def callback(words: tuple[str, ...], **flags: Any) -> None:
             settings = Settings.gather(click.get_current_context().find_root().ensure_object(dict))
-            function(settings, words, **with_revisions(settings, flags))
+            flags = with_revisions(settings, flags)
+            takes.check(words)
+            function(settings, words, **flags)
 
         kind = _DashKeeper if keeps_dashes else Command
         shown = name or function.__name__.strip("_").replace("_", "-")
@@ -120,12 +156,12 @@ class Group(_ShortHelp, cobra.Group):
         self.params = [*self.params, *GLOBAL]
 
     def subcommand(
-        self, usage: str, *parameters: click.Parameter, name: str | None = None
+        self, usage: str, *parameters: click.Parameter, name: str | None = None, takes: Arity = ANY_WORDS
     ) -> Callable[[Callable[..., None]], Command]:
         """Make a command as `command` does, and add it to this group."""
 
         def add(function: Callable[..., None]) -> Command:
-            self.add_command(made := command(usage, *parameters, name=name)(function))
+            self.add_command(made := command(usage, *parameters, name=name, takes=takes)(function))
             return made
 
         return add

@@ -4,28 +4,23 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import Group
-from quorate.ctl.failures import bad_arguments
+from quorate.ctl.commands import Group, exactly
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
 
 alarm: Final = Group("alarm", help="Alarm related commands.")
 
 
-@alarm.subcommand("", name="list")
+@alarm.subcommand("", name="list", takes=exactly(0, "alarm list command accepts no arguments"))
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all alarms."""
-    if words:
-        raise bad_arguments("alarm list command accepts no arguments")
     printer = settings.printer()
     printer.alarms(settings.call(methods.ALARM, rpc.AlarmRequest()))
 
 
-@alarm.subcommand("")
+@alarm.subcommand("", takes=exactly(0, "alarm disarm command accepts no arguments"))
 def disarm(settings: Settings, words: tuple[str, ...]) -> None:
     """Disarm all alarms."""
-    if words:
-        raise bad_arguments("alarm disarm command accepts no arguments")
     printer = settings.printer()
     printer.alarms(settings.run(_disarm_all))
 

@@ -5,8 +5,7 @@ from typing import Final
 from quorate.client import errors, methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
-from quorate.ctl.commands import Group
-from quorate.ctl.failures import bad_arguments
+from quorate.ctl.commands import Group, exactly
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
 
@@ -16,15 +15,9 @@ ROOT_ROLE_MISSING = "etcdserver: root user does not have root role"
 auth: Final = Group("auth", help="Enable or disable authentication.")
 
 
-def _no_words(words: tuple[str, ...], name: str) -> None:
-    if words:
-        raise bad_arguments(f"auth {name} command does not accept any arguments")
-
-
-@auth.subcommand("")
+@auth.subcommand("", takes=exactly(0, "auth enable command does not accept any arguments"))
 def enable(settings: Settings, words: tuple[str, ...]) -> None:
     """Check users from now on; root gets the role root when it does not have it."""
-    _no_words(words, "enable")
     printer = settings.printer()
     printer.done("Authentication Enabled", settings.run(_enable))
 
@@ -44,18 +37,16 @@ async def _enable(connection: Connection) -> rpc.AuthEnableResponse:
     return await connection.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
 
 
-@auth.subcommand("")
+@auth.subcommand("", takes=exactly(0, "auth disable command does not accept any arguments"))
 def disable(settings: Settings, words: tuple[str, ...]) -> None:
     """Let everybody in."""
-    _no_words(words, "disable")
     printer = settings.printer()
     answer = settings.call(methods.AUTH_DISABLE, rpc.AuthDisableRequest())
     printer.done("Authentication Disabled", answer)
 
 
-@auth.subcommand("")
+@auth.subcommand("", takes=exactly(0, "auth status command does not accept any arguments"))
 def status(settings: Settings, words: tuple[str, ...]) -> None:
     """Tell whether users are checked."""
-    _no_words(words, "status")
     printer = settings.printer()
     printer.auth_status(settings.call(methods.AUTH_STATUS, rpc.AuthStatusRequest()))

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-from quorate.ctl.commands import Group
-from quorate.ctl.failures import Failure, bad_arguments
+from quorate.ctl.commands import Group, exactly
+from quorate.ctl.failures import Failure
 from quorate.ctl.keys.explore import show, size
 from quorate.ctl.output.visible import sentence
 from quorate.ctl.rest_calls import Answer, Rest
@@ -14,14 +14,15 @@ from quorate.ctl.settings import Settings
 
 LIST_S: Final = 120.0
 WORK_S: Final = 6 * 3600.0
+NO_WORDS: Final = exactly(0, "backup commands take no arguments: the member's --backup-to names the place")
 
 backup = Group("backup", help="The continuous backup of members with --backup-to. For one file, use `snapshot save`.")
 
 
-@backup.subcommand("", name="list")
+@backup.subcommand("", name="list", takes=NO_WORDS)
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """Lists the periods that `quorateutl restore` can bring back."""
-    answer = _request(settings, words, "GET", "", LIST_S)
+    answer = Rest(settings, LIST_S).request("GET", "/backups")
     rows = [
         [
             history["id"],
@@ -37,17 +38,17 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
             print(sentence(note), file=sys.stderr)
 
 
-@backup.subcommand("")
+@backup.subcommand("", takes=NO_WORDS)
 def now(settings: Settings, words: tuple[str, ...]) -> None:
     """Makes a full backup, and waits until it is stored."""
-    answer = _request(settings, words, "POST", "", WORK_S)
+    answer = Rest(settings, WORK_S).request("POST", "/backups")
     show(settings, answer, ["result"], [[f"stored revision {answer['revision']} as {answer['file']}"]])
 
 
-@backup.subcommand("")
+@backup.subcommand("", takes=NO_WORDS)
 def verify(settings: Settings, words: tuple[str, ...]) -> None:
     """Restores the backup on trial, compares it with the member, and checks every file."""
-    answer = _request(settings, words, "POST", "/verify", WORK_S)
+    answer = Rest(settings, WORK_S).request("POST", "/backups/verify")
     rows = [[sentence(problem)] for problem in answer["problems"]]
     if not rows:
         compared = f"with the member's hash {answer['hash']}" if "hash" in answer else "with the recorded digest"
@@ -55,12 +56,6 @@ def verify(settings: Settings, words: tuple[str, ...]) -> None:
     show(settings, answer, ["result"], rows)
     if answer["problems"]:
         raise Failure("the backup failed its verification; `backup list` shows what can be restored")
-
-
-def _request(settings: Settings, words: tuple[str, ...], method: str, path: str, within_s: float) -> Answer:
-    if words:
-        raise bad_arguments("backup commands take no arguments: the member's --backup-to names the place")
-    return Rest(settings, within_s).request(method, f"/backups{path}")
 
 
 def _notes(answer: Answer) -> list[str]:

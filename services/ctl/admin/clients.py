@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from quorate.ctl.commands import Group, command
+from quorate.ctl.commands import Group, command, exactly
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import number, text
 from quorate.ctl.keys.explore import show, size
@@ -25,14 +25,16 @@ _SIZE: Final = re.compile(r"(\d{1,13}(?:\.\d{1,3})?) ?(?:([kmg])(i?))?b?", re.IG
 limit = Group("limit", help="Limits of users. Each member refuses the calls above them with `too many requests`.")
 
 
-@command("", number("--limit", default=20, help="most clients to list [20]"))
+@command(
+    "",
+    number("--limit", default=20, help="most clients to list [20]"),
+    takes=exactly(0, "clients takes no arguments; `disconnect ADDRESS` and `limit set USER` stop a client"),
+)
 def clients(settings: Settings, words: tuple[str, ...], limit: int) -> None:
     """List the clients of all members with their load of the last seconds, the busiest first.
 
     A client is an address, a user and an API, with any number of connections.
     """
-    if words:
-        raise bad_arguments("clients takes no arguments; `disconnect ADDRESS` and `limit set USER` stop a client")
     answer = Rest(settings).request("GET", f"/clients?limit={limit}")
     rows = [
         [
@@ -100,11 +102,9 @@ def set_(settings: Settings, words: tuple[str, ...], calls: int, **flags: str) -
     show(settings, answer, ["result"], [[result]])
 
 
-@limit.subcommand("", name="list")
+@limit.subcommand("", name="list", takes=exactly(0, "limit list takes no arguments"))
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """Lists the limits."""
-    if words:
-        raise bad_arguments("limit list takes no arguments")
     answer = Rest(settings).get("/limits")
     rows = [
         [_shown(each["user"]), str(each["calls_per_s"] or NONE), size(rate) if (rate := each["bytes_per_s"]) else NONE]

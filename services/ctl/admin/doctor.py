@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from quorate.ctl.commands import command
-from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
+from quorate.ctl.commands import command, exactly
+from quorate.ctl.failures import BAD_CONNECTION, Failure
 from quorate.ctl.keys.explore import show
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.visible import sentence
@@ -31,14 +31,12 @@ CLOSED: Final = re.compile("closed connection without response|Connection reset|
 GRPC_ONLY: Final = "; if this URL serves only gRPC, give one of --listen-client-http-urls"
 
 
-@command("")
+@command("", takes=exactly(0, "doctor takes no arguments: --endpoints names the cluster"))
 def doctor(settings: Settings, words: tuple[str, ...]) -> None:
     """Examine all members, also without a leader, and print each fault with the next command. Changes nothing.
 
     The exit status is 1 if there is a fault or a warning, and 2 if no member gives a report.
     """
-    if words:
-        raise bad_arguments("doctor takes no arguments: --endpoints names the cluster")
     check_format(settings)
     found = diagnose(_survey(settings))
     if settings.write_out == "simple":

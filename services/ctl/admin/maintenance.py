@@ -13,7 +13,7 @@ from quorate.client.errors import EtcdError
 from quorate.ctl import go_text
 from quorate.ctl.admin.endpoint import CLUSTER, endpoints_of
 from quorate.ctl.admin.member import find_member
-from quorate.ctl.commands import PROGRAM, Group, command, revision_of
+from quorate.ctl.commands import PROGRAM, Group, command, exactly, revision_of
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch, revision_or_time
 from quorate.ctl.output.printers import line
@@ -25,11 +25,10 @@ from quorate.proto.rpc_pb2 import DowngradeRequest
 @command(
     "<revision or time>",
     Switch("--physical", help="'true' to wait for compaction to physically remove all old revisions"),
+    takes=exactly(1, "compaction command needs 1 argument"),
 )
 def compaction(settings: Settings, words: tuple[str, ...], physical: bool) -> None:
     """Forget the history before a revision, or before a time such as 1d or 14:05."""
-    if len(words) != 1:
-        raise bad_arguments("compaction command needs 1 argument")
     try:
         point = revision_or_time(words[0], base=10)
     except ValueError as error:
@@ -66,11 +65,9 @@ def defrag(settings: Settings, words: tuple[str, ...], cluster: bool, data_dir: 
         raise Failure("", ERROR)
 
 
-@command("<member id or name>")
+@command("<member id or name>", takes=exactly(1, "move-leader command needs 1 argument"))
 def move_leader(settings: Settings, words: tuple[str, ...]) -> None:
     """Hand leadership to another member; the leader has to be among the endpoints."""
-    if len(words) != 1:
-        raise bad_arguments("move-leader command needs 1 argument")
     target = find_member(settings, words[0])
     printer = settings.printer()
     leader, endpoint = complete(_leader(settings))
@@ -94,29 +91,25 @@ async def _leader(settings: Settings) -> tuple[int, str]:
 
 
 downgrade: Final = Group("downgrade", help="Prepare the cluster for an older version.")
+ONE_VERSION: Final = exactly(1, "TARGET_VERSION not provided", "too many arguments")
 
 
 def _run_downgrade(
     settings: Settings, what: str, action: DowngradeRequest.DowngradeAction.ValueType, words: tuple[str, ...]
 ) -> None:
-    if action != DowngradeRequest.CANCEL:
-        if not words:
-            raise bad_arguments("TARGET_VERSION not provided")
-        if len(words) > 1:
-            raise bad_arguments("too many arguments")
     printer = settings.printer()
     request = DowngradeRequest(action=action, version=words[0] if words else "")
     answer = settings.call(methods.DOWNGRADE, request)
     printer.done(f"Downgrade {what} success, cluster version {answer.version}", answer)
 
 
-@downgrade.subcommand("<target version>")
+@downgrade.subcommand("<target version>", takes=ONE_VERSION)
 def validate(settings: Settings, words: tuple[str, ...]) -> None:
     """Tell whether the cluster can go to a version, X.Y."""
     _run_downgrade(settings, "validate", DowngradeRequest.VALIDATE, words)
 
 
-@downgrade.subcommand("<target version>")
+@downgrade.subcommand("<target version>", takes=ONE_VERSION)
 def enable(settings: Settings, words: tuple[str, ...]) -> None:
     """Begin to go to a version, X.Y."""
     _run_downgrade(settings, "enable", DowngradeRequest.ENABLE, words)

@@ -6,7 +6,7 @@ from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.methods import Method, Q
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group
+from quorate.ctl.commands import Group, exactly
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -15,6 +15,7 @@ from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
 
 ID_DIGITS: Final = 14  # so many hexadecimal digits are an id; the host name of a container has 12
+ONE_MEMBER: Final = exactly(1, "member ID is not provided")
 
 member: Final = Group("member", help="Membership related commands.")
 
@@ -48,10 +49,8 @@ def find_member(settings: Settings, word: str, complaint: str = "{}") -> int:
     return parsed
 
 
-def _member_id(settings: Settings, words: tuple[str, ...]) -> int:
-    if len(words) != 1:
-        raise bad_arguments("member ID is not provided")
-    return find_member(settings, words[0], "bad member ID arg ({}), expecting ID in Hex")
+def _member_id(settings: Settings, word: str) -> int:
+    return find_member(settings, word, "bad member ID arg ({}), expecting ID in Hex")
 
 
 @member.subcommand("", text("--consistency", default="l", help="Linearizable(l) or Serializable(s)"), name="list")
@@ -78,13 +77,10 @@ def _peer_urls(given: str) -> list[str]:
     "<name>",
     text("--peer-urls", help="comma separated peer URLs for the new member."),
     Switch("--learner", help="indicates if the new member is raft learner"),
+    takes=exactly(1, "member name not provided", "too many arguments"),
 )
 def add(settings: Settings, words: tuple[str, ...], peer_urls: str, learner: bool) -> None:
     """Add a member, and say with what settings to start it."""
-    if not words:
-        raise bad_arguments("member name not provided")
-    if len(words) > 1:
-        raise bad_arguments("too many arguments")
     request = rpc.MemberAddRequest(peerURLs=_peer_urls(peer_urls), isLearner=learner)
     printer = settings.printer()
 
@@ -117,24 +113,28 @@ def _change(settings: Settings, method: Method[Q, Any], request: Q, done: str, m
     printer.member_change(done, member_id, settings.call(method, request))
 
 
-@member.subcommand("<member id or name>")
+@member.subcommand("<member id or name>", takes=ONE_MEMBER)
 def remove(settings: Settings, words: tuple[str, ...]) -> None:
     """Remove a member."""
-    member_id = _member_id(settings, words)
+    member_id = _member_id(settings, words[0])
     _change(settings, methods.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=member_id), "removed from", member_id)
 
 
-@member.subcommand("<member id or name>", text("--peer-urls", help="comma separated peer URLs for the updated member."))
+@member.subcommand(
+    "<member id or name>",
+    text("--peer-urls", help="comma separated peer URLs for the updated member."),
+    takes=ONE_MEMBER,
+)
 def update(settings: Settings, words: tuple[str, ...], peer_urls: str) -> None:
     """Give a member other peer URLs."""
-    urls = _peer_urls(peer_urls) if len(words) == 1 else []  # before a name is looked up
-    member_id = _member_id(settings, words)
+    urls = _peer_urls(peer_urls)  # before a name is looked up
+    member_id = _member_id(settings, words[0])
     request = rpc.MemberUpdateRequest(ID=member_id, peerURLs=urls)
     _change(settings, methods.MEMBER_UPDATE, request, "updated in", member_id)
 
 
-@member.subcommand("<member id or name>")
+@member.subcommand("<member id or name>", takes=ONE_MEMBER)
 def promote(settings: Settings, words: tuple[str, ...]) -> None:
     """Let a learner vote."""
-    member_id = _member_id(settings, words)
+    member_id = _member_id(settings, words[0])
     _change(settings, methods.MEMBER_PROMOTE, rpc.MemberPromoteRequest(ID=member_id), "promoted in", member_id)

@@ -5,7 +5,7 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.client.ranges import FROM_KEY, prefix_range
-from quorate.ctl.commands import Group
+from quorate.ctl.commands import Arity, Group, at_least, exactly
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.settings import Settings
@@ -18,10 +18,8 @@ FROM_KEY_HELP = "keys that are greater than or equal to the given key using byte
 role: Final = Group("role", help="Role related commands.")
 
 
-def _name(words: tuple[str, ...], command_name: str) -> str:
-    if len(words) != 1:
-        raise bad_arguments(f"role {command_name} command requires role name as its argument")
-    return words[0]
+def _one_name(command_name: str) -> Arity:
+    return exactly(1, f"role {command_name} command requires role name as its argument")
 
 
 def _interval(words: tuple[str, ...], prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
@@ -38,38 +36,36 @@ def _interval(words: tuple[str, ...], prefix: bool, from_key: bool) -> tuple[byt
     return key, FROM_KEY if from_key else b""
 
 
-@role.subcommand("<role>")
+@role.subcommand("<role>", takes=_one_name("add"))
 def add(settings: Settings, words: tuple[str, ...]) -> None:
     """Add a role."""
-    name = _name(words, "add")
+    name = words[0]
     printer = settings.printer()
     request = rpc.AuthRoleAddRequest(name=name)
     printer.done(f"Role {name} created", settings.call(methods.ROLE_ADD, request))
 
 
-@role.subcommand("<role>")
+@role.subcommand("<role>", takes=_one_name("delete"))
 def delete(settings: Settings, words: tuple[str, ...]) -> None:
     """Delete a role."""
-    name = _name(words, "delete")
+    name = words[0]
     printer = settings.printer()
     request = rpc.AuthRoleDeleteRequest(role=name)
     printer.done(f"Role {name} deleted", settings.call(methods.ROLE_DELETE, request))
 
 
-@role.subcommand("<role>")
+@role.subcommand("<role>", takes=_one_name("get"))
 def get(settings: Settings, words: tuple[str, ...]) -> None:
     """Tell what a role permits."""
-    name = _name(words, "get")
+    name = words[0]
     printer = settings.printer()
     request = rpc.AuthRoleGetRequest(role=name)
     printer.role_get(name, settings.call(methods.ROLE_GET, request))
 
 
-@role.subcommand("", name="list")
+@role.subcommand("", name="list", takes=exactly(0, "role list command requires no arguments"))
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all roles."""
-    if words:
-        raise bad_arguments("role list command requires no arguments")
     printer = settings.printer()
     answer = settings.listing(methods.ROLE_LIST, rpc.AuthRoleListRequest())
     printer.names(answer.roles, answer)
@@ -79,11 +75,10 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
     "<role> read|write|readwrite <key> [endkey]",
     Switch("--prefix", help="grant a prefix permission"),
     Switch("--from-key", help=f"grant a permission of {FROM_KEY_HELP}"),
+    takes=at_least(3, "role grant command requires role name, permission type, and key [endkey] as its argument"),
 )
 def grant_permission(settings: Settings, words: tuple[str, ...], prefix: bool, from_key: bool) -> None:
     """Let a role read or write keys."""
-    if len(words) < 3:
-        raise bad_arguments("role grant command requires role name, permission type, and key [endkey] as its argument")
     name, kind = words[0], words[1].upper()
     if kind not in Permission.Type.keys():  # noqa: SIM118 - an enum's names, not a dictionary
         raise bad_arguments(f"invalid permission type: {words[1]}")
@@ -99,11 +94,10 @@ def grant_permission(settings: Settings, words: tuple[str, ...], prefix: bool, f
     "<role> <key> [endkey]",
     Switch("--prefix", help="revoke a prefix permission"),
     Switch("--from-key", help=f"revoke a permission of {FROM_KEY_HELP}"),
+    takes=at_least(2, "role revoke-permission command requires role name and key [endkey] as its argument"),
 )
 def revoke_permission(settings: Settings, words: tuple[str, ...], prefix: bool, from_key: bool) -> None:
     """Take keys from a role."""
-    if len(words) < 2:
-        raise bad_arguments("role revoke-permission command requires role name and key [endkey] as its argument")
     name = words[0]
     key, range_end = _interval(words[1:], prefix, from_key)
     printer = settings.printer()

@@ -13,8 +13,8 @@ import click
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import PROGRAM, Group, command
-from quorate.ctl.failures import INTERRUPTED, Failure, bad_arguments
+from quorate.ctl.commands import PROGRAM, Group, command, exactly
+from quorate.ctl.failures import INTERRUPTED, Failure
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
 from quorate.node.disk.directories import sync_directory
@@ -31,11 +31,9 @@ def snapshot() -> None:
     """Manage backups of a member's database."""
 
 
-@command("<file>")
+@command("<file>", takes=exactly(1, "snapshot save expects one argument <filename>"))
 def save(settings: Settings, words: tuple[str, ...]) -> None:
     """Save a backup of the one endpoint's database; the file appears when it is whole."""
-    if len(words) != 1:
-        raise bad_arguments("snapshot save expects one argument <filename>")
     endpoints = settings.all_endpoints()
     if len(endpoints) != 1:
         shown = " ".join(endpoints)

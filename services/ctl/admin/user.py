@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import Group
+from quorate.ctl.commands import Arity, Group, exactly
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -18,10 +18,8 @@ from quorate.proto.auth_pb2 import UserAddOptions
 user: Final = Group("user", help="User related commands.")
 
 
-def _name(words: tuple[str, ...], command_name: str) -> str:
-    if len(words) != 1:
-        raise bad_arguments(f"user {command_name} command requires user name as its argument")
-    return words[0]
+def _one_name(command_name: str) -> Arity:
+    return exactly(1, f"user {command_name} command requires user name as its argument")
 
 
 def new_password(name: str, interactive: bool) -> str:
@@ -42,12 +40,13 @@ def new_password(name: str, interactive: bool) -> str:
     Switch("--interactive", default=True, help="ask for the password; else read it from stdin [true]"),
     text("--new-user-password", help="Supply password from the command line flag"),
     Switch("--no-password", help="Create a user without password (CN based auth only)"),
+    takes=_one_name("add"),
 )
 def add(
     settings: Settings, words: tuple[str, ...], interactive: bool, new_user_password: str, no_password: bool
 ) -> None:
     """Add a user."""
-    name = _name(words, "add")
+    name = words[0]
     password = ""
     if not no_password:
         if new_user_password:
@@ -63,19 +62,21 @@ def add(
     printer.done(f"User {name} created", settings.call(methods.USER_ADD, request))
 
 
-@user.subcommand("<name>")
+@user.subcommand("<name>", takes=_one_name("delete"))
 def delete(settings: Settings, words: tuple[str, ...]) -> None:
     """Delete a user."""
-    name = _name(words, "delete")
+    name = words[0]
     printer = settings.printer()
     request = rpc.AuthUserDeleteRequest(name=name)
     printer.done(f"User {name} deleted", settings.call(methods.USER_DELETE, request))
 
 
-@user.subcommand("<name>", Switch("--detail", help="Show permissions of roles granted to the user"))
+@user.subcommand(
+    "<name>", Switch("--detail", help="Show permissions of roles granted to the user"), takes=_one_name("get")
+)
 def get(settings: Settings, words: tuple[str, ...], detail: bool) -> None:
     """Tell a user's roles, with `--detail` what they permit."""
-    name = _name(words, "get")
+    name = words[0]
     printer = settings.printer()
     if not detail:
         request = rpc.AuthUserGetRequest(name=name)
@@ -95,33 +96,33 @@ async def _roles(connection: Connection, name: str) -> list[tuple[str, rpc.AuthR
     return [(role, await connection.call(methods.ROLE_GET, rpc.AuthRoleGetRequest(role=role))) for role in found.roles]
 
 
-@user.subcommand("", name="list")
+@user.subcommand("", name="list", takes=exactly(0, "user list command requires no arguments"))
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """List all users."""
-    if words:
-        raise bad_arguments("user list command requires no arguments")
     printer = settings.printer()
     answer = settings.listing(methods.USER_LIST, rpc.AuthUserListRequest())
     printer.names(answer.users, answer)
 
 
 @user.subcommand(
-    "<name>", Switch("--interactive", default=True, help="ask for the password; else read it from stdin [true]")
+    "<name>",
+    Switch("--interactive", default=True, help="ask for the password; else read it from stdin [true]"),
+    takes=_one_name("passwd"),
 )
 def passwd(settings: Settings, words: tuple[str, ...], interactive: bool) -> None:
     """Change a user's password."""
-    name = _name(words, "passwd")
+    name = words[0]
     password = new_password(name, interactive)
     printer = settings.printer()
     request = rpc.AuthUserChangePasswordRequest(name=name, password=password)
     printer.done("Password updated", settings.call(methods.USER_CHANGE_PASSWORD, request))
 
 
-@user.subcommand("<name> <role>")
+@user.subcommand(
+    "<name> <role>", takes=exactly(2, "user grant command requires user name and role name as its argument")
+)
 def grant_role(settings: Settings, words: tuple[str, ...]) -> None:
     """Give a user a role."""
-    if len(words) != 2:
-        raise bad_arguments("user grant command requires user name and role name as its argument")
     name, role = words
     printer = settings.printer()
     request = rpc.AuthUserGrantRoleRequest(user=name, role=role)
@@ -129,11 +130,9 @@ def grant_role(settings: Settings, words: tuple[str, ...]) -> None:
     printer.done(f"Role {role} is granted to user {name}", answer)
 
 
-@user.subcommand("<name> <role>")
+@user.subcommand("<name> <role>", takes=exactly(2, "user revoke-role requires user name and role name as its argument"))
 def revoke_role(settings: Settings, words: tuple[str, ...]) -> None:
     """Take a role from a user."""
-    if len(words) != 2:
-        raise bad_arguments("user revoke-role requires user name and role name as its argument")
     name, role = words
     printer = settings.printer()
     request = rpc.AuthUserRevokeRoleRequest(name=name, role=role)

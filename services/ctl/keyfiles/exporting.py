@@ -15,8 +15,8 @@ from typing import TextIO
 
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
-from quorate.ctl.commands import command
-from quorate.ctl.failures import BAD_FEATURE, Failure, bad_arguments
+from quorate.ctl.commands import command, exactly
+from quorate.ctl.failures import BAD_FEATURE, Failure
 from quorate.ctl.flags import rev_and_at, text
 from quorate.ctl.keyfiles import stored
 from quorate.ctl.output.progress import progress_bar
@@ -29,6 +29,7 @@ from quorate.keyfiles.writing import WRITERS, JsonWriter
     "<prefix>",
     text("-o", "--output", help="file to write; it appears when it is whole [standard output]"),
     *rev_and_at("the keys as of this revision"),
+    takes=exactly(1, "export command needs one prefix; '' stands for all keys"),
 )
 def export(settings: Settings, words: tuple[str, ...], output: str, rev: int) -> None:
     """Write the keys below a prefix as JSON, or as YAML with `-w yaml` or a file named *.yaml.
@@ -39,8 +40,6 @@ def export(settings: Settings, words: tuple[str, ...], output: str, rev: int) ->
     quoratectl export /app/ -o app.yaml
     quoratectl export '' --at 10m > everything.json
     """
-    if len(words) != 1:
-        raise bad_arguments("export command needs one prefix; '' stands for all keys")
     if settings.write_out not in ("simple", *WRITERS):
         raise Failure(f"{settings.write_out} is no output format of this command: use json or yaml", BAD_FEATURE)
     kind = WRITERS.get(settings.write_out) or WRITERS.get(Path(output).suffix[1:].lower(), JsonWriter)

@@ -12,7 +12,7 @@ import click
 
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError, OutcomeUnknownError
-from quorate.ctl.commands import command
+from quorate.ctl.commands import command, exactly
 from quorate.ctl.failures import INVALID_INPUT, Failure, bad_arguments
 from quorate.ctl.flags import Switch, number
 from quorate.ctl.keyfiles.stored import ConnectedKeys
@@ -37,6 +37,7 @@ from quorate.node import text_files
     Switch("--dry-run", help="change nothing, list what would change"),
     Switch("--leased", help="also write and delete keys that are on a lease, here or in the file"),
     number("--max-txn-ops", default=TXN_OPS, help="most keys in a transaction, as the members allow"),
+    takes=exactly(1, "import command needs one file; - stands for standard input"),
 )
 def import_(
     settings: Settings,
@@ -57,8 +58,6 @@ def import_(
     quoratectl import app.yaml --prune --dry-run
     consul kv export app/ | quoratectl import -
     """
-    if len(words) != 1:
-        raise bad_arguments("import command needs one file; - stands for standard input")
     if max_txn_ops < 1:
         raise bad_arguments("`--max-txn-ops` has to be at least 1")
     if newer not in (None, *get_args(Newer)):

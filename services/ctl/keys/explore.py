@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Final
 
 from quorate.ctl import go_text, revisions
-from quorate.ctl.commands import command
+from quorate.ctl.commands import at_least, between, command, exactly
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, number, text
 from quorate.ctl.output.printers import line
@@ -23,6 +23,7 @@ PAGE: Final = 1000
 HEAVY_S: Final = 60.0  # computing sums over a large store takes time
 UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB")
 SIGNS: Final = {"added": "+", "changed": "~", "deleted": "-"}
+ONE_PREFIX: Final = between(0, 1, "too many arguments, only accept one prefix")
 
 
 def show(settings: Settings, answer: Answer, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
@@ -60,6 +61,7 @@ def size(count: int) -> str:
     "[prefix]",
     Switch("--deleted", help="also keys that were deleted and can be restored"),
     text("--delimiter", default="/", help="what ends a folder's name"),
+    takes=ONE_PREFIX,
 )
 def tree(settings: Settings, words: tuple[str, ...], deleted: bool, delimiter: str) -> None:
     """List folders and keys below a prefix, with the exact number of keys in each.
@@ -68,7 +70,7 @@ def tree(settings: Settings, words: tuple[str, ...], deleted: bool, delimiter: s
     quoratectl tree /registry/
     quoratectl tree --deleted /app/
     """
-    prefix = os.fsencode(_at_most_one(words))
+    prefix = os.fsencode(words[0] if words else "")
     rest = Rest(settings)
     answer = rest.get("/tree", prefix=prefix, delimiter=delimiter, deleted=deleted, limit=PAGE)
     while cursor := answer.pop("next", None):
@@ -87,6 +89,7 @@ def tree(settings: Settings, words: tuple[str, ...], deleted: bool, delimiter: s
     text("--below", help="only keys that begin so"),
     Switch("--values", help="look for the words in values instead of names"),
     number("--limit", default=100, help="most hits"),
+    takes=at_least(1, "find command needs a word to look for"),
 )
 def find(settings: Settings, words: tuple[str, ...], below: str, values: bool, limit: int) -> None:
     """Find keys whose names hold all words.
@@ -95,8 +98,6 @@ def find(settings: Settings, words: tuple[str, ...], below: str, values: bool, l
     quoratectl find nginx prod
     quoratectl find --values 10.0.0.7
     """
-    if not words:
-        raise bad_arguments("find command needs a word to look for")
     where = "values" if values else "keys"
     rest = Rest(settings, HEAVY_S)
     found: Answer = {"hits": [], "searched": 0}
@@ -117,15 +118,18 @@ def find(settings: Settings, words: tuple[str, ...], below: str, values: bool, l
     show(settings, found, ["key"], [[cell(bytes_of(hit))] for hit in found["hits"]])
 
 
-@command("<key>", Switch("--values", help="with the values"), number("--limit", default=100, help="most versions"))
+@command(
+    "<key>",
+    Switch("--values", help="with the values"),
+    number("--limit", default=100, help="most versions"),
+    takes=exactly(1, "history command needs a key"),
+)
 def history(settings: Settings, words: tuple[str, ...], values: bool, limit: int) -> None:
     """List the versions of a key, newest first, deletions too. With --record-changes on the server: by whom and when.
 
     \b
     quoratectl history /app/config --values
     """
-    if len(words) != 1:
-        raise bad_arguments("history command needs a key")
     rest, path = Rest(settings), f"/history/{path_of(os.fsencode(words[0]))}"
     answer = rest.get(path, values=values, limit=limit)
     while answer.get("next") and (left := limit - len(answer["versions"])) > 0:
@@ -148,6 +152,7 @@ def history(settings: Settings, words: tuple[str, ...], values: bool, limit: int
     "<revision or time> [revision or time]",
     text("--below", help="only keys that begin so"),
     Switch("--values", help="with the values before and after"),
+    takes=between(1, 2, "diff command needs one or two revisions or times"),
 )
 def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -> None:
     """Compare the keys at two revisions or times; without the second, with now.
@@ -157,8 +162,6 @@ def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -
     quoratectl diff 800 812 --values
     quoratectl diff 'yesterday 14:05' 10m
     """
-    if not 1 <= len(words) <= 2:
-        raise bad_arguments("diff command needs one or two revisions or times")
     rest = Rest(settings, HEAVY_S)
     since, until = revisions.of_word(settings, words[0]), revisions.of_word(settings, words[1]) if words[1:] else 0
     found: Answer = {"differences": []}
@@ -178,6 +181,7 @@ def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -
     Switch("--prefix", help="with --to: everything that begins with the key"),
     Switch("--dry-run", help="change nothing, show what would be put back"),
     Switch("-y", "--yes", help="on a terminal: do not ask before keys are deleted"),
+    takes=exactly(1, "undo command needs a revision or a key"),
 )
 def undo(settings: Settings, words: tuple[str, ...], to: str, prefix: bool, dry_run: bool, yes: bool) -> None:
     """Undo a revision or the last change of a key, or restore a key or prefix.
@@ -192,8 +196,6 @@ def undo(settings: Settings, words: tuple[str, ...], to: str, prefix: bool, dry_
     quoratectl undo --to 10m /app/config
     """
     wanted: Answer = {}
-    if len(words) != 1:
-        raise bad_arguments("undo command needs a revision or a key")
     if revision := revisions.of_word(settings, to, base=0):
         wanted |= {"to": revision, **field("prefix" if prefix else "key", os.fsencode(words[0]))}
     elif prefix:
@@ -234,14 +236,14 @@ def _effects(preview: Answer, deleted: int) -> str:
     return " ".join(sentences)
 
 
-@command("[prefix]", text("--delimiter", default="/", help="what ends a folder's name"))
+@command("[prefix]", text("--delimiter", default="/", help="what ends a folder's name"), takes=ONE_PREFIX)
 def usage(settings: Settings, words: tuple[str, ...], delimiter: str) -> None:
     """Sum up what fills the store by folder: bytes now, and of the history that a compaction frees.
 
     \b
     quoratectl usage /registry/ -w table
     """
-    prefix = os.fsencode(_at_most_one(words))
+    prefix = os.fsencode(words[0] if words else "")
     answer = Rest(settings, HEAVY_S).get("/usage", prefix=prefix, delimiter=delimiter)
     rows = [
         [size(each["bytes"]), size(each["history_bytes"]), str(each["keys"]), cell(bytes_of(each, "path"))]
@@ -254,6 +256,7 @@ def usage(settings: Settings, words: tuple[str, ...], delimiter: str) -> None:
     "[prefix]",
     number("--last", default=10_000, help="newest changes to look at"),
     number("--limit", default=20, help="most keys"),
+    takes=ONE_PREFIX,
 )
 def top(settings: Settings, words: tuple[str, ...], last: int, limit: int) -> None:
     """List the keys that are written most.
@@ -261,7 +264,7 @@ def top(settings: Settings, words: tuple[str, ...], last: int, limit: int) -> No
     \b
     quoratectl top --last 1000
     """
-    prefix = os.fsencode(_at_most_one(words))
+    prefix = os.fsencode(words[0] if words else "")
     answer = Rest(settings, HEAVY_S).get("/hot", prefix=prefix, last=last, limit=limit)
     rows = [[str(each["changes"]), size(each["bytes"]), cell(bytes_of(each))] for each in answer["keys"]]
     show(settings, answer, ["changes", "size", "key"], rows)
@@ -289,12 +292,6 @@ def _value(version: Answer) -> str:
 def _local(time: str) -> str:
     """A time of an answer, by the clock of this machine."""
     return datetime.fromisoformat(time).astimezone().strftime("%Y-%m-%d %H:%M:%S") if time else ""
-
-
-def _at_most_one(words: tuple[str, ...]) -> str:
-    if len(words) > 1:
-        raise bad_arguments("too many arguments, only accept one prefix")
-    return words[0] if words else ""
 
 
 def _revision(word: str) -> int:

@@ -10,7 +10,7 @@ from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError, LeaseExpiredError
 from quorate.client.lease import renew
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group
+from quorate.ctl.commands import Group, exactly
 from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.output.printers import Printer, line
@@ -31,11 +31,9 @@ def parse_lease_id(text: str) -> int:
         raise bad_arguments(f"bad lease ID arg ({error}), expecting ID in Hex") from None
 
 
-@lease.subcommand("<ttl>")
+@lease.subcommand("<ttl>", takes=exactly(1, "lease grant command needs TTL argument"))
 def grant(settings: Settings, words: tuple[str, ...]) -> None:
     """Create a lease of so many seconds."""
-    if len(words) != 1:
-        raise bad_arguments("lease grant command needs TTL argument")
     try:
         ttl_s = go_text.parse_int(words[0].removesuffix("s"))
     except ValueError as error:
@@ -57,11 +55,9 @@ def _trying(what: str) -> Iterator[None]:
         raise
 
 
-@lease.subcommand("<lease id>")
+@lease.subcommand("<lease id>", takes=exactly(1, "lease revoke command needs 1 argument"))
 def revoke(settings: Settings, words: tuple[str, ...]) -> None:
     """Delete a lease and its keys."""
-    if len(words) != 1:
-        raise bad_arguments("lease revoke command needs 1 argument")
     lease_id = parse_lease_id(words[0])
     printer = settings.printer()
     with _trying("failed to revoke lease"):
@@ -69,11 +65,13 @@ def revoke(settings: Settings, words: tuple[str, ...]) -> None:
     printer.revoke(lease_id, answer)
 
 
-@lease.subcommand("<lease id>", Switch("--keys", help="Get keys attached to this lease"))
+@lease.subcommand(
+    "<lease id>",
+    Switch("--keys", help="Get keys attached to this lease"),
+    takes=exactly(1, "lease timetolive command needs lease ID as argument"),
+)
 def timetolive(settings: Settings, words: tuple[str, ...], keys: bool) -> None:
     """Tell how long a lease has left."""
-    if len(words) != 1:
-        raise bad_arguments("lease timetolive command needs lease ID as argument")
     lease_id = parse_lease_id(words[0])
     printer = settings.printer()
     answer = settings.listing(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease_id, keys=keys))
@@ -88,12 +86,12 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
 
 
 @lease.subcommand(
-    "<lease id>", Switch("--once", help="Resets the keep-alive time to its original value and exits immediately")
+    "<lease id>",
+    Switch("--once", help="Resets the keep-alive time to its original value and exits immediately"),
+    takes=exactly(1, "lease keep-alive command needs lease ID as argument"),
 )
 def keep_alive(settings: Settings, words: tuple[str, ...], once: bool) -> None:
     """Renew a lease until it is gone, or once."""
-    if len(words) != 1:
-        raise bad_arguments("lease keep-alive command needs lease ID as argument")
     lease_id = parse_lease_id(words[0])
     printer = settings.printer()
     if once:

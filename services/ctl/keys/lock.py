@@ -10,7 +10,7 @@ from quorate.client.errors import LeaseExpiredError
 from quorate.client.waiters import Hold
 from quorate.ctl import children
 from quorate.ctl.children import Stopped, until_stopped
-from quorate.ctl.commands import command
+from quorate.ctl.commands import between, command
 from quorate.ctl.failures import KILLED, Failure, bad_arguments
 from quorate.ctl.flags import Switch, number
 from quorate.ctl.output.printers import Printer
@@ -80,11 +80,13 @@ async def _run(program: tuple[str, ...], hold: Hold) -> int:
         raise Failure(f"fork/exec {program[0]}: {str(error.strerror).lower()}") from None
 
 
-@command("<name> [proposal]", Switch("-l", "--listen", help="observation mode"))
+@command(
+    "<name> [proposal]",
+    Switch("-l", "--listen", help="observation mode"),
+    takes=between(1, 2, "elect takes one election name argument and an optional proposal argument"),
+)
 def elect(settings: Settings, words: tuple[str, ...], listen: bool) -> None:
     """Stand for an election with a proposal and lead until a signal comes, or observe one."""
-    if not 1 <= len(words) <= 2:
-        raise bad_arguments("elect takes one election name argument and an optional proposal argument")
     if len(words) == 1 and not listen:
         raise bad_arguments("no proposal argument but -l not set")
     if len(words) == 2 and listen:

@@ -10,7 +10,7 @@ from typing import Final
 from quorate.client.aio import AsyncClient
 from quorate.client.ranges import FROM_KEY, prefix_range
 from quorate.client.txn import Txn, delete, put
-from quorate.ctl.commands import command
+from quorate.ctl.commands import command, exactly
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.flags import Switch, number, rev_and_at, text
 from quorate.ctl.output.printers import line
@@ -38,6 +38,7 @@ TXN_BYTES: Final = 512 * 1024  # a member accepts 1.5 MiB by default
     Switch("--dest-insecure-transport", default=True, help="no TLS unless the destination says https [true]"),
     text("--dest-user", help="name[:password] at the destination"),
     text("--dest-password", help="password at the destination"),
+    takes=exactly(1, "make-mirror takes one destination argument"),
 )
 def make_mirror(
     settings: Settings,
@@ -59,8 +60,6 @@ def make_mirror(
     Every 30 seconds the number of keys written so far is printed. With a revision only what happened from it on is
     copied.
     """
-    if len(words) != 1:
-        raise bad_arguments("make-mirror takes one destination argument")
     if max_txn_ops < 1:
         raise bad_arguments("`--max-txn-ops` has to be at least 1")
     if dest_prefix and no_dest_prefix:

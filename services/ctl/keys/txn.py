@@ -11,8 +11,8 @@ import click
 
 from quorate.client import methods
 from quorate.ctl import go_text
-from quorate.ctl.commands import command, with_revisions
-from quorate.ctl.failures import INVALID_INPUT, Failure, bad_arguments
+from quorate.ctl.commands import command, exactly, with_revisions
+from quorate.ctl.failures import INVALID_INPUT, Failure
 from quorate.ctl.flags import Switch
 from quorate.ctl.keys import kv
 from quorate.ctl.output.printers import line
@@ -38,15 +38,17 @@ TARGETS: Final = {
 }
 
 
-@command("", Switch("-i", "--interactive", help="Input transaction in interactive mode"))
+@command(
+    "",
+    Switch("-i", "--interactive", help="Input transaction in interactive mode"),
+    takes=exactly(0, "txn command does not accept argument"),
+)
 def txn(settings: Settings, words: tuple[str, ...], interactive: bool) -> None:
     """Do several requests in one transaction.
 
     Standard input has three parts, each ended by an empty line: conditions like `mod("key") > "0"`, the requests for
     when all hold, and those for when one does not; requests are `put`, `get` and `del` with their flags.
     """
-    if words:
-        raise bad_arguments("txn command does not accept argument")
 
     def part(prompt: str) -> list[str]:
         if interactive:
