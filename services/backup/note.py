@@ -13,6 +13,7 @@ from quorate.backup.catalog import History
 from quorate.backup.encryption import Keys
 from quorate.backup.pieces import Header
 from quorate.backup.targets import open_target
+from quorate.node import text_files
 from quorate.node.backups import address_of, check_packages
 
 FILE: Final = "backup.json"  # in the member's directory
@@ -52,6 +53,4 @@ class Note:
 
     def save(self, member_path: Path) -> None:
         with suppress(OSError):  # without the note, the next start compares all records
-            draft = (member_path / FILE).with_suffix(".draft")
-            draft.write_text(json.dumps(asdict(self)))
-            draft.replace(member_path / FILE)
+            text_files.replace(member_path / FILE, json.dumps(asdict(self)))

@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from quorate.node import text_files
 from quorate.node.places import BACKUP_STATE_FILE, RENDERED_FILE
 from quorate.wire import system
 
@@ -43,9 +44,7 @@ class State:
 
     def save(self, run_path: Path) -> None:
         with suppress(OSError):  # the age then grows, which raises the alert
-            draft = (run_path / BACKUP_STATE_FILE).with_suffix(".draft")
-            draft.write_text(json.dumps(asdict(self)))
-            draft.replace(run_path / BACKUP_STATE_FILE)
+            text_files.replace(run_path / BACKUP_STATE_FILE, json.dumps(asdict(self)))
 
     def differs_from(self, saved: State) -> bool:
         """Whether this report is worth saving over another."""

@@ -1,4 +1,4 @@
-"""Text files written by users: configuration, certificates, requests, passwords.
+"""Small text files: reading those of users (configuration, certificates, requests, passwords), and replacing our own.
 
 Editors and shells of Windows add a byte-order mark or write UTF-16. Both can be recognised and are decoded. A legacy
 code page cannot, so such a file is rejected, with the position of the first invalid character.
@@ -43,3 +43,12 @@ def _unmarked(content: bytes) -> str:
     if len(start) == 2 and start.count(0) == 1:
         return "utf-16-le" if start[1] == 0 else "utf-16-be"
     return "utf-8"
+
+
+def replace(path: Path, text: str, mode: int | None = None, suffix: str = ".draft") -> None:
+    """Write a draft with this suffix and rename it, so that readers see a whole file. Nothing is synced. OSError."""
+    draft = path.with_suffix(suffix)
+    if mode is not None:
+        draft.touch(mode=mode)
+    draft.write_text(text)
+    draft.replace(path)

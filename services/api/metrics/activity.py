@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from google.protobuf.wrappers_pb2 import StringValue
 
+from quorate.node import text_files
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import ClusterOp, Kind
 
@@ -134,6 +135,4 @@ def _load(path: Path) -> Samples:
 
 def _save(path: Path, text: str) -> None:
     with suppress(OSError):  # a full disk costs only the graphs
-        draft = path.with_suffix(".draft")
-        draft.write_text(text)
-        draft.replace(path)
+        text_files.replace(path, text)

@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from quorate.node import text_files
 from quorate.node.disk.directories import sync_directory
 from quorate.wire import system
 
@@ -47,9 +48,7 @@ def mark_replaced(directory: Path) -> None:
     quarantine = directory / NAME
     places = _places(quarantine)
     if places and _replaced_until(quarantine) != places[-1].name:
-        draft = quarantine / f"{MARK}.tmp"
-        draft.write_text(places[-1].name)
-        draft.replace(quarantine / MARK)
+        text_files.replace(quarantine / MARK, places[-1].name, suffix=".tmp")
 
 
 def _remove(path: Path) -> None:

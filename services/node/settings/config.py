@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 from urllib.parse import urlsplit
 
+from quorate.node import text_files
 from quorate.node.places import CONFIG_VARIABLE, RUN_NAME
 from quorate.node.settings.features import feature_states
 
@@ -435,10 +436,7 @@ def has_temporary_directory() -> bool:
 
 def render(config: Config, path: Path) -> None:
     """Write `config` to the file that `load` reads. Only this user can read it. The file is replaced atomically."""
-    draft = path.with_suffix(".draft")
-    draft.touch(mode=0o600)
-    draft.write_text(json.dumps(asdict(config), indent=1))
-    draft.replace(path)
+    text_files.replace(path, json.dumps(asdict(config), indent=1), mode=0o600)
 
 
 def load(path: Path | None = None) -> Config:
