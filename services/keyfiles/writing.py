@@ -84,8 +84,8 @@ def _entry(pair: KeyValue) -> dict[str, str]:
     return entry
 
 
-def field_of(name: str, data: bytes) -> dict[str, str]:
-    """The field `name`, or `name`_base64 for bytes that are not text."""
+def field_of(name: str, data: bytes) -> dict[str, Any]:
+    """The field `name`, or `name`_base64 for bytes that are not text. U+0000 is no text: terminals hide it."""
     if b"\0" not in data:
         with suppress(UnicodeDecodeError):
             return {name: data.decode()}

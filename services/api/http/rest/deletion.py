@@ -5,9 +5,10 @@ accident.
 from typing import Final
 
 from quorate.api.http.rest.models import Deleted, Named
-from quorate.api.http.rest.names import split, text_of
+from quorate.api.http.rest.names import text_of
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.store import Store
+from quorate.keyfiles.writing import field_of
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.errors import CallFailed, Code
 from quorate.wire.ranges import prefix_end
@@ -19,7 +20,7 @@ async def preview(store: Store, prefix: bytes) -> Deleted:
     """The number of keys that would be deleted, and the first of them."""
     wanted = rpc.RangeRequest(key=prefix, range_end=prefix_end(prefix), limit=SHOWN, keys_only=True)
     found = await store.range(wanted)
-    keys = [Named(**split("key", kv.key)) for kv in found.kvs]
+    keys = [Named(**field_of("key", kv.key)) for kv in found.kvs]
     return Deleted(deleted=found.count, revision=found.header.revision, keys=keys)
 
 

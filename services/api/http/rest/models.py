@@ -7,7 +7,8 @@ from typing import Annotated, Any, Final, Self
 from fastapi import Query
 from pydantic import BaseModel, ConfigDict, Field, ValidationInfo, field_validator
 
-from quorate.api.http.rest.names import lease_text, split
+from quorate.api.http.rest.names import lease_text
+from quorate.keyfiles.writing import field_of
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 from quorate.wire.messages import CAUSES
@@ -109,7 +110,7 @@ class Pair(BaseModel):
 
 def _old_and_new(name: str, data: bytes) -> dict[str, Any]:
     """The field under its own name and under the plain name, which older programs read."""
-    found = split(name, data)
+    found = field_of(name, data)
     return {name: base64.b64encode(data).decode(), **found}
 
 
@@ -189,7 +190,7 @@ class Version(Model):
             size=version.size,
             changes=version.changes or None,
             **moment(version),
-            **(split("value", version.value) if with_value else {}),
+            **(field_of("value", version.value) if with_value else {}),
         )
 
 
@@ -205,7 +206,7 @@ class Difference(Named):
         before, after = difference.before, difference.after
         had, has = difference.HasField("before"), not after.deleted
         return cls(
-            **split("key", difference.key),
+            **field_of("key", difference.key),
             change="changed" if had and has else "added" if has else "deleted",
             before=Version.of(before, with_values) if had else None,
             after=Version.of(after, with_values) if has else None,

@@ -81,20 +81,6 @@ def text_of(data: bytes) -> str:
     return data.decode(errors="replace")
 
 
-def as_text(data: bytes) -> str | None:
-    """Bytes as text, None if they are not text. U+0000 does not count as text, because terminals and tables hide it."""
-    try:
-        return None if b"\0" in data else data.decode()
-    except UnicodeDecodeError:
-        return None
-
-
-def split(name: str, data: bytes) -> dict[str, Any]:
-    """The JSON field for some bytes: `name`, or `name`_base64 if they are not text."""
-    text = as_text(data)
-    return {f"{name}_base64": base64.b64encode(data).decode()} if text is None else {name: text}
-
-
 def joined(name: str, text: str | None, encoded: str | None) -> bytes | None:
     """The bytes of a field that a client sent in either form. Raises CallFailed if both forms are given or the base64
     is invalid.

@@ -8,10 +8,11 @@ from fastapi import Path
 from pydantic import Field, model_validator
 
 from quorate.api.http.rest.models import Body, Model, Named
-from quorate.api.http.rest.names import joined, split
+from quorate.api.http.rest.names import joined
 from quorate.api.http.rest.routes.cluster import has_leader
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.keyfiles.writing import field_of
 from quorate.proto import auth_pb2 as auth
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
@@ -287,12 +288,12 @@ def _granted(key: bytes, range_end: bytes) -> Keys:
 def _keys(key: bytes, range_end: bytes) -> Keys:
     """A permission in the form that revokes it."""
     if not range_end:
-        return Keys(**split("key", key))
+        return Keys(**field_of("key", key))
     if range_end == prefix_end(key):
-        return Keys(**split("key", key), prefix=True)
+        return Keys(**field_of("key", key), prefix=True)
     if range_end == OPEN_END:
-        return Keys(**split("key", key), open=True)
-    return Keys(**split("key", key), **split("end", range_end))
+        return Keys(**field_of("key", key), open=True)
+    return Keys(**field_of("key", key), **field_of("end", range_end))
 
 
 def _interval(keys: Keys) -> tuple[bytes, bytes]:

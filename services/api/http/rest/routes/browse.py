@@ -8,10 +8,11 @@ from pydantic import Field
 
 from quorate.api.http.rest import past, revisions
 from quorate.api.http.rest.models import NEXT, PARTIAL, REVISION, UNDERSTOOD, Difference, Model, Named, Version
-from quorate.api.http.rest.names import Delimiter, KeyOfPath, Prefix, pack_start, split, start_of, text_of
+from quorate.api.http.rest.names import Delimiter, KeyOfPath, Prefix, pack_start, start_of, text_of
 from quorate.api.http.rest.revisions import OR_TIME, Point, PointOrZero, resolve
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
+from quorate.keyfiles.writing import field_of
 from quorate.node import times
 from quorate.proto import explore_pb2 as explore
 from quorate.wire.errors import CallFailed, Code
@@ -275,7 +276,7 @@ async def read_history(
     if not answer.versions and not before:
         raise CallFailed.of(Code.NOT_FOUND, f"no history of key {text_of(key)}")
     return KeyHistory(
-        **split("key", key),
+        **field_of("key", key),
         revision=answer.revision,
         oldest_revision=max(1, answer.compact_revision),
         versions=[Version.of(version, values) async for version in store.budget.paced(answer.versions)],
@@ -331,7 +332,7 @@ async def read_usage(store: Reader, prefix: Prefix, delimiter: Delimiter = "/") 
     shares = [
         Share(
             name=_name(prefix, child.path),
-            **split("path", child.path),
+            **field_of("path", child.path),
             folder=child.folder,
             keys=child.keys,
             bytes=child.bytes,
@@ -359,7 +360,7 @@ async def read_hot(
 ) -> Hot:
     answer = await store.explore(way="heavy", hot=explore.Hot(prefix=prefix, last=last, limit=limit))
     keys = [
-        HotKey(**split("key", child.path), changes=child.changes, bytes=child.bytes, mod_revision=child.mod_revision)
+        HotKey(**field_of("key", child.path), changes=child.changes, bytes=child.bytes, mod_revision=child.mod_revision)
         async for child in store.budget.paced(answer.children)
     ]
     return Hot(revision=answer.revision, looked_at=answer.total, partial=answer.partial, keys=keys)
@@ -367,13 +368,13 @@ async def read_hot(
 
 async def _hits(store: Store, answer: explore.Answer) -> list[Hit]:
     children = store.budget.paced(answer.children)
-    return [Hit(**split("key", child.path), mod_revision=child.mod_revision) async for child in children]
+    return [Hit(**field_of("key", child.path), mod_revision=child.mod_revision) async for child in children]
 
 
 def _child(prefix: bytes, child: explore.Child, with_deleted: bool) -> Child:
     return Child(
         name=_name(prefix, child.path),
-        **split("path", child.path),
+        **field_of("path", child.path),
         folder=child.folder,
         keys=child.keys,
         deleted=child.deleted if with_deleted else None,

@@ -9,9 +9,9 @@ from quorate.api.clients.control import ROWS_MAX, Answers, ClientControl, Target
 from quorate.api.clients.reports import Row
 from quorate.api.http.rest.explorer import Way
 from quorate.api.http.rest.models import Body, Model
-from quorate.api.http.rest.names import split
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.keyfiles.writing import field_of
 from quorate.proto import explore_pb2 as explore
 from quorate.wire import errors, limits
 from quorate.wire.errors import CallFailed, Code
@@ -185,5 +185,5 @@ def _view(member: str, row: Row) -> ClientView:
         received_bytes_per_s=round(row.received_bytes),
         sent_bytes_per_s=round(row.sent_bytes),
         watchers=row.watchers,
-        **(split("prefix", row.prefix) if row.prefix else {}),
+        **(field_of("prefix", row.prefix) if row.prefix else {}),
     )

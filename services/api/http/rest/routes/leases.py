@@ -9,10 +9,11 @@ from fastapi import Path, Query
 from pydantic import Field
 
 from quorate.api.http.rest.models import REVISION, Body, Model, Named
-from quorate.api.http.rest.names import lease_id, lease_text, split
+from quorate.api.http.rest.names import lease_id, lease_text
 from quorate.api.http.rest.routes.keys import TTL_MAX
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.keyfiles.writing import field_of
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
@@ -163,7 +164,7 @@ def _lease(found: rpc.LeaseTimeToLiveResponse, keys_max: int | None) -> Lease:
         id=lease_text(found.ID),
         ttl=found.TTL,
         granted_ttl=found.grantedTTL,
-        keys=[Named(**split("key", key)) for key in sorted(found.keys)[:keys_max]],
+        keys=[Named(**field_of("key", key)) for key in sorted(found.keys)[:keys_max]],
         key_count=len(found.keys),
     )
 

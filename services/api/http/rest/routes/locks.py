@@ -11,10 +11,11 @@ from fastapi import Query
 from pydantic import ConfigDict, Field
 
 from quorate.api.http.rest.models import PARTIAL, REVISION, Model, Named
-from quorate.api.http.rest.names import Prefix, lease_text, split
+from quorate.api.http.rest.names import Prefix, lease_text
 from quorate.api.http.rest.routes.leases import in_batches, read_all, visible
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, Store
+from quorate.keyfiles.writing import field_of
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.ranges import prefix_end
@@ -117,16 +118,16 @@ async def _contenders(store: Store, name: bytes) -> tuple[bytes, rpc.RangeRespon
 
 def _lock(name: bytes, found: rpc.RangeResponse, ttl: dict[int, int], asked: dict[int, dict[str, Any]]) -> Lock:
     holder, *waiting = (_contender(pair, ttl, asked.get(pair.create_revision, {})) for pair in found.kvs)
-    return Lock(**split("name", name), holder=holder, waiting=waiting, waiting_count=found.count - 1)
+    return Lock(**field_of("name", name), holder=holder, waiting=waiting, waiting_count=found.count - 1)
 
 
 def _contender(pair: kv_pb2.KeyValue, ttl: dict[int, int], moment: dict[str, Any]) -> Contender:
     return Contender(
-        **split("key", pair.key),
+        **field_of("key", pair.key),
         lease=lease_text(pair.lease) if pair.lease else None,
         ttl=ttl.get(pair.lease),
         since=pair.create_revision,
         user=moment.get("user"),
         time=moment.get("time"),
-        **(split("value", pair.value) if pair.value else {}),
+        **(field_of("value", pair.value) if pair.value else {}),
     )

@@ -13,13 +13,14 @@ from pydantic import Field, model_validator
 
 from quorate.api.http.rest.budget import PAGE_BYTES, json_bytes
 from quorate.api.http.rest.models import PARTIAL, UNDERSTOOD, Body, Difference, Model, Named, Problem
-from quorate.api.http.rest.names import joined, split, text_of
+from quorate.api.http.rest.names import joined, text_of
 from quorate.api.http.rest.problems import Problem as Refusal
 from quorate.api.http.rest.problems import kind_of
 from quorate.api.http.rest.revisions import OR_TIME, Point, resolve_for_write
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, Store
 from quorate.keyfiles import bulk
+from quorate.keyfiles.writing import field_of
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -105,7 +106,7 @@ async def undo(store: Reader, wanted: Undo) -> Undone:
     pending = []
     async for each in store.budget.paced(found):
         if each.before.lease or each.after.lease:
-            undone.left_out.append(LeftOut(**split("key", each.key), reason="leased"))
+            undone.left_out.append(LeftOut(**field_of("key", each.key), reason="leased"))
         else:
             pending.append(each)
     undone.restored = len(pending)
@@ -260,5 +261,5 @@ def _refused(keys: list[bytes], restored: int) -> Refusal:
     shown = ", ".join(text_of(key) for key in keys[:3]) + (" and others" if len(keys) > 3 else "")
     done = f"{restored} other keys were put back before that" if restored else "nothing was put back"
     detail = f"changed since by somebody else: {shown}; {done}"
-    changed = [split("key", key) for key in keys[:100]]
+    changed = [field_of("key", key) for key in keys[:100]]
     return Refusal(409, "changed-since", detail, Code.ABORTED, changed=changed, restored=restored, partial=restored > 0)

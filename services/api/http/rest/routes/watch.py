@@ -16,12 +16,13 @@ from pydantic import Field
 from quorate.api.http.rest import models
 from quorate.api.http.rest.budget import json_bytes
 from quorate.api.http.rest.models import Model, Who
-from quorate.api.http.rest.names import Prefix, lease_text, query_bytes, split
+from quorate.api.http.rest.names import Prefix, lease_text, query_bytes
 from quorate.api.http.rest.problems import TYPE, Problem
 from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import api_router, paced_json
 from quorate.api.http.rest.store import PAIR_BYTES, Reader, Store, readable_parts
 from quorate.api.http.rest.watchers import ended, watching
+from quorate.keyfiles.writing import field_of
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -270,7 +271,7 @@ class Following:
                 event |= found.get(event["revision"], {})
 
     def _change(self, kind: str, kv: kv_pb2.KeyValue) -> Event:
-        event: Event = {"type": kind, "revision": kv.mod_revision, **split("key", kv.key)}
+        event: Event = {"type": kind, "revision": kv.mod_revision, **field_of("key", kv.key)}
         if kind == "put":
             event |= {"version": kv.version, "create_revision": kv.create_revision, **self._value(kv)}
             if kv.lease:
@@ -278,7 +279,7 @@ class Following:
         return event
 
     def _value(self, kv: kv_pb2.KeyValue) -> dict[str, Any]:
-        return {"size": len(kv.value), **(split("value", kv.value) if self._values else {})}
+        return {"size": len(kv.value), **(field_of("value", kv.value) if self._values else {})}
 
 
 async def _readable(store: Store, whole: tuple[bytes, bytes], since: int | None) -> list[tuple[bytes, bytes]]:
