@@ -138,3 +138,17 @@ def has_request(first: bytes) -> bool:
             return True
         position += FRAME_HEADER_BYTES + int.from_bytes(first[position : position + 3], "big")
     return False
+
+
+def integer(value: int, prefix_bits: int, first: int) -> bytes:
+    """Encode an integer (RFC 7541, 5.1): `value` in the low `prefix_bits` of a byte whose other bits are `first`."""
+    limit = (1 << prefix_bits) - 1
+    if value < limit:
+        return bytes((first | value,))
+    out = bytearray((first | limit,))
+    value -= limit
+    while value >= 0x80:
+        out.append(value & 0x7F | 0x80)
+        value >>= 7
+    out.append(value)
+    return bytes(out)

@@ -7,6 +7,8 @@ not change the table, so they can be cached for all connections.
 
 from typing import Final
 
+from quorate.proto.frames import integer
+
 OK: Final = 0
 UNKNOWN: Final = 2
 RESOURCE_EXHAUSTED: Final = 8
@@ -20,20 +22,6 @@ _GRPC: Final = b"application/grpc"
 _TRAILER_CACHE_MAX: Final = 1_024
 
 _UNRESERVED: Final = frozenset(range(0x20, 0x7F)) - {ord("%")}
-
-
-def integer(value: int, prefix_bits: int, first: int) -> bytes:
-    """Encode an integer (RFC 7541, 5.1): `value` in the low `prefix_bits` of a byte whose other bits are `first`."""
-    limit = (1 << prefix_bits) - 1
-    if value < limit:
-        return bytes((first | value,))
-    out = bytearray((first | limit,))
-    value -= limit
-    while value >= 0x80:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
 
 
 def literal(name: bytes | int, value: bytes, *, first: int = 0x00, name_bits: int = 4) -> bytes:

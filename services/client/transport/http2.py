@@ -84,20 +84,8 @@ def header_block(fields: tuple[tuple[str, str], ...]) -> bytes:
     parts: list[bytes] = []
     for name, value in fields:
         octets, text = name.encode("ascii"), value.encode(errors="surrogateescape")
-        parts += (b"\x10", _length(len(octets)), octets, _length(len(text)), text)
+        parts += (b"\x10", frames.integer(len(octets), 7, 0), octets, frames.integer(len(text), 7, 0), text)
     return b"".join(parts)
-
-
-def _length(number: int) -> bytes:
-    """An integer with a prefix of seven bits, RFC 7541 section 5.1."""
-    if number < 0x7F:
-        return bytes((number,))
-    octets, rest = bytearray((0x7F,)), number - 0x7F
-    while rest >= 0x80:
-        octets.append(rest & 0x7F | 0x80)
-        rest >>= 7
-    octets.append(rest)
-    return bytes(octets)
 
 
 class _Stream:
