@@ -13,6 +13,7 @@ from typing import Final, NoReturn
 
 from quorate.node import logs, umask
 from quorate.node.launcher import control, etcd_data, exec_chain, preparation, run_directory
+from quorate.node.launcher.exec_chain import Program
 from quorate.node.places import (
     API_MORE_VARIABLE,
     CONFIG_VARIABLE,
@@ -49,7 +50,7 @@ def main() -> None:
     """Start a node with the arguments and the environment of this process; does not return."""
     end_on_signals()
     if sys.argv[1:2] and sys.argv[1] in PROXIES:
-        exec_chain.exec_python(exec_chain.python("quorate.proxy", *sys.argv[1:]), os.environ)
+        exec_chain.exec_python(exec_chain.python(Program.PROXY, *sys.argv[1:]), os.environ)
     if sys.argv[1:2] == ["supervisorctl"]:
         control.main(sys.argv[2:], SUPERVISOR_FILE)
         sys.exit(0)
@@ -62,11 +63,11 @@ def main() -> None:
     try:
         preparation.own_directories(config)
         if etcd_data.restored_cluster(config) is not None:
-            adoption = exec_chain.python("quorate.ctl.files.adoption", config.data_dir, *sys.orig_argv)
+            adoption = exec_chain.python(Program.ADOPTION, config.data_dir, *sys.orig_argv)
             exec_chain.exec_python(adoption, os.environ)
         if etcd_data.needs_conversion(config):
             settings = json.dumps({name: getattr(config, name) for name in SWAP_SETTINGS})
-            exec_chain.exec_python(exec_chain.python("quorate.swap", settings, *sys.orig_argv), os.environ)
+            exec_chain.exec_python(exec_chain.python(Program.SWAP, settings, *sys.orig_argv), os.environ)
         preparation.prepare_data_directory(config)
         config, lock = preparation.prepare_run_directory(config)
         try:
@@ -156,7 +157,7 @@ def _start_supervisor(config: Config, lock: int) -> NoReturn:
     if not has_temporary_directory():  # SQLite needs one to sort and rebuild
         environment["TMPDIR"] = config.run_dir
     if config.roster or config.join or config.has_discovery or config.restore_from_backup:
-        exec_chain.exec_python(exec_chain.python("quorate.discovery"), environment)
+        exec_chain.exec_python(exec_chain.python(Program.DISCOVERY), environment)
     exec_supervisor(environment)
 
 

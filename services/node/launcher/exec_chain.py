@@ -11,12 +11,25 @@ import os
 import signal
 import sys
 from collections.abc import Mapping, Sequence
+from enum import StrEnum
 from pathlib import Path
 from typing import Final, NoReturn
 
 from quorate.node.process.default_signals import STOP_SIGNALS
 
 _ARGUMENTS_FIELD: Final = 45  # arg_start in proc_pid_stat(5), counted after the name; arg_end follows
+
+
+class Program(StrEnum):
+    """The programs of higher layers that the launcher may become. No other string names a module of a higher layer.
+
+    The import contracts do not see these starts. Each replaces the launcher, which thus loads none of their code.
+    """
+
+    PROXY = "quorate.proxy"
+    ADOPTION = "quorate.ctl.files.adoption"
+    SWAP = "quorate.swap"
+    DISCOVERY = "quorate.discovery"
 
 
 def python(module: str, *arguments: str) -> list[str]:
