@@ -10,9 +10,8 @@ from quorate.ctl.files.backup import hashkv, snapshot, tables, version
 from quorate.ctl.files.certificates import cert
 from quorate.ctl.files.continuous import restore_command
 from quorate.ctl.files.export import export
-from quorate.ctl.files.offline import defrag, migrate
+from quorate.ctl.files.offline import defrag, migrate, unswap
 from quorate.ctl.files.recovery import recover
-from quorate.ctl.files.unswap import unswap
 from quorate.ctl.importer.command import import_command
 from quorate.node.settings.cobra import help_of
 

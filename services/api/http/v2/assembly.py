@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final
+import json
+from datetime import UTC, datetime
+from typing import Any, Final
 
 from quorate.api.calls.dispatch import CallLimits, Calls
 from quorate.api.calls.ring import Ring
@@ -13,13 +15,14 @@ from quorate.api.http.v2.answers import GuardedPage, Page
 from quorate.api.http.v2.auth import Auth
 from quorate.api.http.v2.emulation import StoreOverV3
 from quorate.api.http.v2.keys import Keys
-from quorate.api.http.v2.member_view import ThisMember
 from quorate.api.http.v2.members import Members
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
 from quorate.api.http.v2.store_client import V2Store
 from quorate.api.http.v2.users import Users
 from quorate.node.settings.config import Config
+from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import system
 from quorate.wire.errors import CallFailed, Code
 from quorate.wire.v2 import V2Error
 
@@ -70,3 +73,40 @@ def _store(config: Config, ring: Ring, calls: Calls) -> V2Store | StoreOverV3:
     if config.v2v3_prefix:
         return StoreOverV3(calls, config.v2v3_prefix)
     return V2Store(ring, CallLimits(config.max_request_bytes, config.max_txn_ops))
+
+
+class ThisMember:
+    """Implements `members.Cluster` and `stats.Figures` of the v2 API."""
+
+    def __init__(self, ring: Ring, node: ThisNode, name: str) -> None:
+        self.name = name
+        self.started_at = datetime.fromtimestamp(system.clock.time(), UTC)
+        self._ring = ring
+        self._node = node
+
+    async def members(self) -> list[rpc.Member]:
+        """All members by id, without asking a quorum. Raises CallFailed."""
+        return await self._node.members()
+
+    async def was_removed(self, member_id: int) -> bool:
+        """Whether the cluster once had this member. Raises CallFailed."""
+        return f"{member_id:x}" in (await self.traffic())["removed"]
+
+    async def traffic(self) -> dict[str, Any]:
+        """See `consensus.peers.traffic`. Raises CallFailed."""
+        figures: dict[str, Any] = json.loads(await self._node.figures())
+        return figures
+
+    def cluster_id(self) -> int:
+        return self._ring.role.cluster_id if self._ring.role else 0
+
+    def member_id(self) -> int:
+        return self._ring.role.member_id if self._ring.role else 0
+
+    def leader_id(self) -> int:
+        """0 while there is none."""
+        return self._ring.role.leader_id if self._ring.role else 0
+
+    def led_for_s(self) -> float:
+        """How long this worker has known the leader."""
+        return self._ring.now() - self._ring.leader_seen_at if self.leader_id() else 0.0
