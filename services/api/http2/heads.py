@@ -117,9 +117,6 @@ class RequestHead:
         return head
 
 
-NO_HEAD: Final = RequestHead()
-
-
 def timeout_seconds(value: bytes) -> float:
     """Parse a grpc-timeout into seconds. Raises ValueError if it is invalid."""
     match = _TIMEOUT.fullmatch(value)

@@ -41,7 +41,6 @@ RESTS_KEPT: Final = 4096  # cached; ids are counted from 0 on each stream, so mo
 INVALID_WATCH_ID: Final = -1
 FRAGMENT_OVERHEAD_BYTES: Final = 512 * 1024  # etcd's grpcOverheadBytes, on top of max-request-bytes
 
-_WATCH_ID: Final = b"\x10"  # WatchResponse.watch_id = 2
 _FRAGMENTED: Final = int(Form.FRAGMENTS)  # an int, as operations on an enum's flags cost a microsecond each
 _FRAGMENT: Final = b"\x38\x01"  # WatchResponse.fragment = 7: true
 
