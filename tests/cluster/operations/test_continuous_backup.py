@@ -7,12 +7,11 @@ import signal
 import subprocess
 import sys
 import time
-import urllib.request
 from pathlib import Path
 
 from harness.deadlines import wait_until
 from harness.nodes import processes, releases, servers
-from harness.nodes.cluster import product_cluster
+from harness.nodes.cluster import page, product_cluster
 from quorate.client import Client
 from quorate.node.backup_state import State
 from quorate.testing import Cluster, Node
@@ -30,15 +29,17 @@ def ctl(node, *arguments, status=0):
     return run("quoratectl", "--endpoints", node.endpoint, *arguments, status=status)
 
 
+def doctor(node, *flags):
+    """The report of a node with a fault. Its process `backup` may be at work before `api` listens."""
+    wait_until(lambda: page(node, "/livez")[0] == 200, "the probes answer")
+    return ctl(node, "doctor", *flags, status=1)
+
+
 def restore(node, place, *moment, status=0):
     own = node.own_flags(node.cluster)
     given = dict(zip(own[::2], own[1::2], strict=True))
     names = ("--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls")
     return run("quorateutl", "restore", place, *moment, *(f"{name}={given[name]}" for name in names), status=status)
-
-
-def page(node, path):
-    return urllib.request.urlopen(f"http://{node.endpoint}{path}", timeout=30).read().decode()
 
 
 def state(node):
@@ -69,9 +70,9 @@ def test_a_lost_node_comes_back_to_a_chosen_moment(tmp_path):
         client.delete("k")
         assert f"stored revision {revision + 1} as v1/" in ctl(node, "backup", "now")
         assert f"restored revision {revision + 1} with the member's hash" in ctl(node, "backup", "verify")
-        (history,) = json.loads(page(node, "/v1/backups"))["histories"]
+        (history,) = json.loads(page(node, "/v1/backups")[1])["histories"]
         assert 2 == len(history["full_backups"])
-        assert "quorate_backup_shipping 1\n" in page(node, "/metrics")
+        assert "quorate_backup_shipping 1\n" in page(node, "/metrics")[1]
         lose(node)
         assert f"restored revision {revision} " in restore(node, tmp_path, f"--at=@{moment:.3f}")
         node.start()
@@ -107,7 +108,7 @@ def test_another_member_takes_over_and_all_disks_are_lost(tmp_path):
 def test_a_failing_target_and_a_failing_process_do_not_harm_the_node(tmp_path):
     (place := tmp_path / "place").touch()
     with Node(f"--backup-to={place}") as node, node.client() as client:
-        wait_until(lambda: "not a directory" in page(node, "/v1/status"), "a finding")
+        wait_until(lambda: "not a directory" in page(node, "/v1/status")[1], "a finding")
         assert "not a directory" in ctl(node, "backup", "now", status=1)
         place.unlink()
         wait_until(lambda: state(node).verified_at, "a backup and its scheduled verification")
@@ -115,7 +116,7 @@ def test_a_failing_target_and_a_failing_process_do_not_harm_the_node(tmp_path):
         os.kill(stopped := backup_pid(node), signal.SIGSTOP)
 
         def is_replaced():
-            assert "true" in page(node, "/health")
+            assert "true" in page(node, "/health")[1]
             return backup_pid(node) not in (0, stopped)
 
         wait_until(is_replaced, "supervisor replaces the stopped process")
@@ -142,7 +143,9 @@ def test_what_the_release_before_has_shipped_is_restored_and_continued(tmp_path)
             node.wait_ready()
             with Client(node.endpoint) as client:
                 revisions.append(client.put("k", str(len(revisions))).header.revision)
-            wait_until(lambda: f"quorate_backup_revision {revisions[-1]}\n" in page(node, "/metrics"), "it is shipped")
+            wait_until(
+                lambda: f"quorate_backup_revision {revisions[-1]}\n" in page(node, "/metrics")[1], "it is shipped"
+            )
         node.stop()
     assert (1, 1) == (len(list(tmp_path.glob("v1/*"))), len(list(tmp_path.rglob("full.db"))))
     for revision in revisions:
@@ -168,12 +171,12 @@ def test_recovery_names_a_newer_backup_and_an_empty_cluster_its_own(tmp_path):
         assert f"quorateutl restore {tmp_path} --history=" in advice
         survivor.start(wait=False)
         wait_until(lambda: state(survivor).revision == revision, "the survivor knows the backup")
-        assert f"quorateutl restore {tmp_path}" in ctl(survivor, "doctor", status=1)
+        assert f"quorateutl restore {tmp_path}" in doctor(survivor)
         lose(survivor)
         for node in cluster.nodes:
             node.start(wait=False)
         wait_until(lambda: all(state(node).abandoned_history for node in cluster.nodes), "all know the old backup")
-        (finding, *_) = json.loads(ctl(survivor, "doctor", "-w", "json", status=1).splitlines()[0])["findings"]
+        (finding, *_) = json.loads(doctor(survivor, "-w", "json").splitlines()[0])["findings"]
         assert ("bad", "backup-abandoned", revision) == (
             finding["level"],
             finding["type"],
