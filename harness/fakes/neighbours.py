@@ -237,6 +237,7 @@ class NoNetwork:
     def __init__(self) -> None:
         self.sent: list[PeerMessage] = []
         self.transfers: list[tuple[Member, Snapshot]] = []  # they never end
+        self.can_forward = True
 
     def send(self, message: PeerMessage) -> None:
         self.sent.append(message)
@@ -252,6 +253,9 @@ class NoNetwork:
 
     def has_reached(self, member_id: int) -> bool:
         return False
+
+    def can_forward_to(self, member_id: int) -> bool:
+        return self.can_forward
 
     def level_of(self, member_id: int) -> int | None:
         return None

@@ -182,6 +182,9 @@ class NodeNetwork:
     def has_reached(self, number: int) -> bool:
         return self.active_since(number) is not None
 
+    def can_forward_to(self, number: int) -> bool:
+        return True  # the worse case: a cut link loses messages without notice
+
     def level_of(self, number: int) -> int | None:
         return None if self.active_since(number) is None else self._network.by_id[number].level
 

@@ -304,7 +304,10 @@ class Driver:
         self.turn()
 
     def _propose(self, payload: bytes, ref: int) -> Refusal | None:
-        if self.core.role is RaftRole.LEADER and not self.space.reserve(len(payload) + ENTRY_BYTES):
+        if self.core.role is not RaftRole.LEADER:
+            if not self.network.can_forward_to(self.core.leader_id):
+                return Refusal.NO_LEADER
+        elif not self.space.reserve(len(payload) + ENTRY_BYTES):
             return Refusal.TRANSFERRING  # the leadership is about to be transferred
         return self.core.propose(payload, ref=ref)
 

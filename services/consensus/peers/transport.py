@@ -170,10 +170,7 @@ class Peers:
     def send(self, message: PeerMessage) -> None:
         """Queue `message` for its receiver until `flush`. It is dropped if no stream accepts it."""
         peer = self.peers.get(message.to_id)
-        kind = BULK if isinstance(message, _BULKY) else URGENT
-        outgoing = peer.links[kind].outgoing if peer is not None else None
-        if outgoing is None:
-            outgoing = self._incoming.get((message.to_id, kind))
+        outgoing = self._stream_to(message.to_id, BULK if isinstance(message, _BULKY) else URGENT)
         if outgoing is None or not outgoing.send(encode(self.membership.cluster_id, message)):
             if peer is not None:
                 peer.sent_failures += 1
@@ -213,6 +210,10 @@ class Peers:
         """True if a stream is open that this member dialled. Only that proves the other member's peer URL."""
         peer = self.peers.get(member_id)
         return peer is not None and peer.links[URGENT].outgoing is not None
+
+    def can_forward_to(self, member_id: int) -> bool:
+        """True if the stream for proposals and calls is open. A leader's heartbeats can arrive before that."""
+        return self._stream_to(member_id, BULK) is not None
 
     def level_of(self, member_id: int) -> int | None:
         """The level of features that a connected member knows; None if it is not connected."""
@@ -334,6 +335,12 @@ class Peers:
             peer.active_since = None
             peer.disconnects += 1
             log.warn("peer became inactive", peer_id=f"{peer.id:x}")
+
+    def _stream_to(self, member_id: int, kind: str) -> Stream | None:
+        """The stream that this member dialled, or else the one that the other member did."""
+        peer = self.peers.get(member_id)
+        dialled = peer.links[kind].outgoing if peer is not None else None
+        return self._incoming.get((member_id, kind)) if dialled is None else dialled
 
     def _streams(self, member_id: int) -> list[Stream]:
         """All open streams with a member, in both directions."""

@@ -92,6 +92,26 @@ async def test_a_refusal_for_an_earlier_run_rejects_nothing(tmp_path: Path) -> N
     assert failed == 0, "what the leader took would be told as refused"
 
 
+async def test_a_write_and_a_call_wait_for_the_stream_to_a_known_leader(tmp_path: Path) -> None:
+    async with local_member(tmp_path, initial_cluster=TWO, election_timeout=50_000) as made:
+        driver = made.driver
+        driver.network.can_forward = False
+        told_of_a_leader(driver)
+
+        def sent() -> list[int]:
+            batches = [forward for forward in sent_by(driver, Forward) if forward.kind == EntryKind.BATCH]
+            return [len(batches), len(sent_by(driver, Call))]
+
+        with FakeApi(tmp_path) as api:
+            await until(lambda: api.channel.opened)
+            made.calls.perform(ClusterOp.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=5).SerializeToString(), [].append)
+            api.propose(b"x")
+            await until(lambda: driver.proposals.waiting or sent()[0])
+            assert [0, 0] == sent()
+            driver.network.can_forward = True
+            await until(lambda: [1, 1] == sent())
+
+
 async def test_messages_from_before_a_restart_of_storage_are_ignored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

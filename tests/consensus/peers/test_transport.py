@@ -162,6 +162,14 @@ async def test_a_member_says_which_features_it_knows_when_it_connects() -> None:
         assert one.peers.level_of(3) is None
 
 
+async def test_proposals_can_be_forwarded_only_while_a_stream_for_them_is_open() -> None:
+    async with connected(PLAIN, PLAIN) as (one, two):
+        assert not one.peers.can_forward_to(2)
+        await until(lambda: one.peers.can_forward_to(2))
+        two.peers.close()
+        await until(lambda: not one.peers.can_forward_to(2))
+
+
 def test_a_member_of_version_0_1_0_says_nothing_and_knows_level_0() -> None:
     hello = Hello("bulk", 1, 2, 3)
     head = pack_hello(hello, "host")
