@@ -7,6 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from quorate.consensus.loop.storage_stream import StreamState
 from quorate.consensus.member import LocalMember
 from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
 from quorate.consensus.peers.traffic import RoundTrips
@@ -79,7 +80,7 @@ class Metrics:
                 gauge,
                 "snapshot_apply_in_progress_total",
                 "Whether storage is taking over an image.",
-                stream.is_installing,
+                stream.state is StreamState.INSTALLING,
             ),
             (counter, "learner_promote_successes", "Learners promoted.", promotions.succeeded),
         ):

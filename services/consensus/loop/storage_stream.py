@@ -16,7 +16,7 @@ fit the log, too.
 from __future__ import annotations
 
 from collections.abc import Callable, MutableSequence, Sequence
-from enum import Enum
+from enum import Enum, auto
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -60,6 +60,34 @@ class Disk(NamedTuple):
     delivered: MutableSequence[int] | None = None  # `scoreboard.delivered`, which outlives this process
 
 
+class StreamState(Enum):
+    """The stream's states. Each connection of storage leads to WAITING, and `resume` leads on from there."""
+
+    STOPPED = auto()  # storage has not connected yet, sets its database aside, or is isolated
+    WAITING = auto()  # until the log is known to be committed as far as storage's position
+    OPEN = auto()  # storage receives entries
+    LACKS_SNAPSHOT = auto()  # the log does not reach back to storage's position
+    INSTALLING = auto()  # storage received a snapshot and has not connected with it yet
+
+
+_OPEN: Final = StreamState.OPEN  # tested several times in each turn
+
+
+class LogStart(Enum):
+    """How the log began. That decides what a database with further entries means."""
+
+    EARLIER = auto()  # before this process: the log has lost them
+    EMPTY = auto()  # now, to join or to replace a damaged log: it will get them
+    FOUNDED = auto()  # now, with a new cluster: no other member has them
+
+    @classmethod
+    def of(cls, disk: Disk, is_voter: bool) -> LogStart:
+        """The start of the log on this disk."""
+        if disk.is_recovering or (disk.is_new and not is_voter):
+            return cls.EMPTY
+        return cls.FOUNDED if disk.is_new else cls.EARLIER
+
+
 class StorageStream:
     """The state of this member's storage."""
 
@@ -75,10 +103,8 @@ class StorageStream:
         """`skip_to` applies the membership changes up to an index that storage has already applied."""
         self.channel = channel
         self.connections = 0  # number of connections with storage so far
-        self.is_open = False  # storage receives entries
-        self.lacks_snapshot = False  # the log does not reach back to storage's position
-        self.is_anew = False  # storage replaced a damaged database by an empty one; until `on_rebuilt`
-        self.is_installing = False  # storage received a snapshot and has not connected with it yet
+        self.state = StreamState.STOPPED
+        self.is_rebuilding = False  # storage replaced a damaged database by an empty one; until `on_rebuilt`
         self.start_index: int | None = None  # position of storage, until the log is committed that far
         self.delivered_index = 0  # newest entry sent to storage
         self.applied_index = 0
@@ -86,11 +112,9 @@ class StorageStream:
         self.pid = 0  # of storage; 0 if it is of a version that does not report it
         self.durable_index = 0  # storage never needs entries up to here again
         self.cluster_index: int | None = None  # confirmed by a quorum after storage connected; None until then
-        is_voter = core.conf_state.is_voter(core.id)
-        self._is_new_log = disk.is_recovering or (disk.is_new and not is_voter)  # it began empty beside a database
-        self._is_founded = disk.is_new and is_voter  # by this process, so no other member can replace a database
+        self._log_start = LogStart.of(disk, core.conf_state.is_voter(core.id))
         self._lineage: Lineage | None = None  # of the database; None if storage is of a version that reports none
-        self._is_own = False  # the lineage was compared with the log, and fits
+        self._lineage_fits = False  # it was compared with the log
         self._applied = Applied(0, 0)  # last entry of the database, as storage reported it when it connected
         self._disk = disk
         self._ever_delivered = disk.delivered or [0]
@@ -103,6 +127,16 @@ class StorageStream:
     def incarnation(self) -> int:
         """The incarnation of the connected storage process."""
         return self.channel.peer_incarnation
+
+    @property
+    def is_open(self) -> bool:
+        """True if storage receives entries."""
+        return self.state is _OPEN
+
+    @property
+    def lacks_snapshot(self) -> bool:
+        """True if only a snapshot of another member can bring storage up to the log."""
+        return self.state is StreamState.LACKS_SNAPSHOT
 
     def has(self, index: int) -> bool:
         """True if storage is connected and has applied the log up to `index`."""
@@ -132,7 +166,7 @@ class StorageStream:
     def on_connected(self, hello: bytes) -> None:
         """Storage connected, for the first time or again."""
         self.connections += 1
-        self.durable_index, is_anew = STORAGE_HELLO.unpack_from(hello)
+        self.durable_index, is_rebuilding = STORAGE_HELLO.unpack_from(hello)
         has_position = len(hello) >= STORAGE_HELLO.size + STORAGE_POSITION.size
         self._applied = (
             Applied(*STORAGE_POSITION.unpack_from(hello, STORAGE_HELLO.size)) if has_position else Applied(0, 0)
@@ -140,11 +174,10 @@ class StorageStream:
         further = hello[STORAGE_HELLO.size + STORAGE_POSITION.size :]
         self._lineage = Lineage.unpack(further) if further else None
         self.pid = int.from_bytes(further[STORAGE_LINEAGE.size :][: STORAGE_PID.size], "little")
-        self._is_own = False
+        self._lineage_fits = False
         self.cluster_index = None
-        self.is_anew = self.is_anew or bool(is_anew)
-        self.is_open = self.lacks_snapshot = self.is_installing = False
-        self.start_index = self.durable_index
+        self.is_rebuilding = self.is_rebuilding or bool(is_rebuilding)
+        self._enter(StreamState.WAITING, self.durable_index)
         self.resume()
 
     def resume(self) -> None:
@@ -155,20 +188,20 @@ class StorageStream:
         right.
         """
         start, core = self.start_index, self._core
-        if self.lacks_snapshot or start is None or not self._continues_log():
+        if self.state is not StreamState.WAITING or start is None or not self._continues_log():
             return
         if start > core.commit_index:
             if core.role is Role.LEADER and start > core.last_index:
                 raise self._replaced_log(start)
             return  # storage's entries were committed; this member only has to learn the commit index again
-        self.start_index = None
+        self._enter(StreamState.STOPPED)
         if start < core.first_index - 1:
             self._reinstall(start)
             return
         self._skip_to(start)
         core.replay_from(start)
         self.delivered_index = self.applied_index = start
-        self.is_open = True
+        self._enter(StreamState.OPEN)
         delete_received(self._disk.snapshots_path, start)
         meta = self._meta()
         version = b"" if self._lineage is None else self._members.version_at(start).encode()
@@ -193,10 +226,13 @@ class StorageStream:
         """A quorum confirmed `cluster_index` as committed after storage connected."""
         self.cluster_index = cluster_index
 
+    def _enter(self, state: StreamState, start_index: int | None = None) -> None:
+        self.state, self.start_index = state, start_index
+
     def _continues_log(self) -> bool:
         """True if storage can continue at its position. False if that is unknown yet, or if it must start again."""
         core, applied = self._core, self._applied
-        match compare_history(core, applied, self._is_new_log, self.cluster_index):
+        match compare_history(core, applied, self._log_start is LogStart.EMPTY, self.cluster_index):
             case Verdict.SAME:
                 if found := self._contradiction():
                     self._disown(found)
@@ -207,16 +243,16 @@ class StorageStream:
                 self._disown(f"its last entry, {applied.index} of term {applied.term}, is not in the log")
                 return False
             case Verdict.LOST:
-                if self._is_founded or core.conf_state.members() <= {core.id}:
+                if self._log_start is LogStart.FOUNDED or core.conf_state.members() <= {core.id}:
                     raise self._replaced_log(applied.index)
                 loss = f"storage has applied entry {applied.index} of term {applied.term}, and the log ends at "
                 raise loss_mark.leave_mark(self._disk.wal.directory, f"{loss}{core.last_index}")
 
     def _contradiction(self) -> str:
-        if self._is_own or self._lineage is None:
+        if self._lineage_fits or self._lineage is None:
             return ""
         found = contradiction(self._core, self._meta().membership.cluster_id, self._lineage)
-        self._is_own = not found
+        self._lineage_fits = not found
         return found
 
     def _disown(self, found: str) -> None:
@@ -226,7 +262,7 @@ class StorageStream:
                 f"the database and the log are of different histories ({found}), and the log does not reach back to "
                 f"its beginning: put back the files of one backup, or {RESTORE_BACKUP}"
             )
-        self.start_index = None
+        self._enter(StreamState.STOPPED)
         self.channel.send(Kind.DISOWN, f"the database is of another history than the log: {found}".encode())
 
     def _replaced_log(self, index: int) -> OperatorError:
@@ -239,13 +275,14 @@ class StorageStream:
 
     def isolate(self) -> None:
         """Stop sending entries. Storage still answers requests about this member alone, such as its status."""
-        self.is_open, self.start_index = False, None
+        awaits_snapshot = self.state in (StreamState.LACKS_SNAPSHOT, StreamState.INSTALLING)
+        self._enter(self.state if awaits_snapshot else StreamState.STOPPED)
         meta = self._meta()
         self.channel.send(Kind.START, START.pack(meta.membership.cluster_id, meta.member_id, self.durable_index + 1, 0))
 
     def on_rebuilt(self) -> None:
         """Storage has all data again after it replaced its database."""
-        self.is_anew = False
+        self.is_rebuilding = False
 
     def snapshot_path(self, index: int) -> str | None:
         """The durable file of the received snapshot at `index`; None if it does not exist."""
@@ -260,9 +297,7 @@ class StorageStream:
         """
         if self.start_index is not None and self.start_index >= index:
             return
-        self.is_open = self.lacks_snapshot = False
-        self.start_index = None
-        self.is_installing = True
+        self._enter(StreamState.INSTALLING)
         self.channel.send(Kind.SNAPSHOT_INSTALL, SNAPSHOT_POSITION.pack(index, term), path.encode())
 
     def request_snapshot(self) -> bool:
@@ -280,8 +315,7 @@ class StorageStream:
         meta = self._meta()
         path = self.snapshot_path(meta.snapshot_index)
         if path is None or start >= meta.snapshot_index:
-            self.lacks_snapshot = True
-            self.start_index = start
+            self._enter(StreamState.LACKS_SNAPSHOT, start)
         else:
             self.install(meta.snapshot_index, meta.snapshot_term, path)
 

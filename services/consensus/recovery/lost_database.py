@@ -41,7 +41,7 @@ class Rebuilding:
     @property
     def is_waiting(self) -> bool:
         """True until storage has recovered the lost data."""
-        return self._goal is not None or self._stream.is_anew or self._stream.lacks_snapshot
+        return self._goal is not None or self._stream.is_rebuilding or self._stream.lacks_snapshot
 
     def advance(self, now: float) -> None:
         """Called once a tick."""

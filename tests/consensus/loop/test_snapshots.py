@@ -20,6 +20,7 @@ from harness.fakes.neighbours import NoNetwork
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Replica, Times
 from quorate.consensus.loop.snapshots import PIN_PATIENCE_S, RETRY_S, SNAPSHOT_LIFETIME_S, Pin, SnapshotSender
+from quorate.consensus.loop.storage_stream import StreamState
 from quorate.consensus.members.membership import KnownMembers, Member, Membership, pack_newcomer
 from quorate.consensus.peers import snapshot_transfer
 from quorate.consensus.peers.frames import (
@@ -110,7 +111,7 @@ async def test_a_request_in_the_middle_of_a_restart_of_storage_is_not_lost(
         snapshots, channel = driver.snapshots, driver.stream.channel
         received = []
         monkeypatch.setattr(channel, "send", lambda kind: received.append(channel.opened and channel.peer_incarnation))
-        driver.stream.is_open = channel.opened = True
+        driver.stream.state, channel.opened = StreamState.OPEN, True
         channel.peer_incarnation = 7
         if not is_first_request:
             snapshots.send(5)
