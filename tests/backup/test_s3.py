@@ -10,6 +10,7 @@ import pytest
 from harness import seeds
 from harness.deadlines import wait_until
 from harness.fakes.s3 import BUCKET, DENIED, PROVIDERS, SECRET, Answer, Cut, Refusal, serving
+from harness.nodes.cluster import page
 from quorate.backup import s3
 from quorate.backup.encryption import Keys
 from quorate.backup.targets import sentence
@@ -17,7 +18,7 @@ from quorate.node.backups import Bucket
 from quorate.testing import Node
 from quorate.testing.ports import HOST, free_port
 from tests.backup.world import key_file
-from tests.cluster.operations.test_continuous_backup import ctl, hash_of, lose, page, restore, run, state
+from tests.cluster.operations.test_continuous_backup import ctl, hash_of, lose, restore, run, state
 
 pytestmark = pytest.mark.slow
 
@@ -243,7 +244,7 @@ def test_an_encrypted_backup_outlasts_failures_of_a_strict_server_and_is_restore
         server.key_ids = set()
         for number in range(20):
             revision = client.put(f"k{number}", noise(1 << 20)).header.revision
-        wait_until(lambda: "InvalidAccessKeyId" in page(node, "/v1/status"), "a finding")
+        wait_until(lambda: "InvalidAccessKeyId" in page(node, "/v1/status")[1], "a finding")
         write_keys("second")
         wait_until(lambda: state(node).revision == revision, "the backup catches up")
         ctl(node, "backup", "now")
