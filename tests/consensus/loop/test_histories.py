@@ -13,6 +13,7 @@ from harness.fakes.neighbours import FakeApi, FakeStorage, grown
 from quorate.consensus.log.loss_mark import MARK
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.storage_stream import Applied, Verdict, compare_history
+from quorate.consensus.raft.messages import Append, Entry, EntryKind
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
 from quorate.wire.messages import STORAGE_POSITION, Kind
@@ -79,6 +80,20 @@ async def test_a_database_of_another_history_is_set_aside(tmp_path: Path) -> Non
             assert not driver.stream.is_open
         with PlacedStorage(tmp_path, [], 0, 0) as anew:
             await grown(anew.state, 1)
+
+
+async def test_a_member_without_a_leader_serves_a_database_that_is_ahead_of_the_recorded_commit(tmp_path: Path) -> None:
+    """The log records the commit index late, so a stop or a crash can leave it behind the database."""
+    async with member(tmp_path, initial_cluster=TWO) as driver:
+        (other,) = driver.membership.members.keys() - {driver.member_id}
+        entries = [Entry(index, 1, EntryKind.NOOP, b"") for index in (1, 2, 3)]
+        driver.enqueue([Append(other, driver.member_id, 1, 0, 0, 0, entries)])
+        await until(lambda: driver.core.stable_index == 3)
+    async with member(tmp_path, initial_cluster=TWO) as driver:
+        assert 0 == driver.core.commit_index
+        with PlacedStorage(tmp_path, [], 2, 1) as storage:
+            await until(lambda: storage.starts)
+        assert 2 == driver.core.commit_index
 
 
 async def test_a_single_member_with_a_foreign_database_ends_with_one_sentence(tmp_path: Path) -> None:
