@@ -7,32 +7,25 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from bench import report
-from bench.cases.auth import AUTH_CASES
 from bench.cases.backups import BACKUP_CASES
-from bench.cases.basic import CASES, Case, Context
+from bench.cases.basic import Case, Context
 from bench.cases.failover import FAILOVER_CASES
 from bench.cases.floods import FLOOD_CASES
 from bench.cases.footprint import FOOTPRINT_CASES
 from bench.cases.go_client import GO_CASES, MEAN_GOAL, LoadFailedError
 from bench.cases.lists import LIST_CASES
-from bench.cases.maintenance import MAINTENANCE_CASES
 from bench.cases.queries import QUESTION_CASES
 from bench.cases.quiet import QUIET_CASES
-from bench.cases.streams import LONG_CASES
-from bench.cases.tls import TLS_CASES
+from bench.cases.watchers import WATCHER_CASES
 from harness.nodes import servers
 from harness.programs import reference
 
 ROOT = Path(__file__).resolve().parent.parent
 ALL = (
-    *CASES,
     *LIST_CASES,
     *FOOTPRINT_CASES,
     *QUIET_CASES,
-    *LONG_CASES,
-    *AUTH_CASES,
-    *TLS_CASES,
-    *MAINTENANCE_CASES,
+    *WATCHER_CASES,
     *BACKUP_CASES,
     *QUESTION_CASES,
     *FLOOD_CASES,
@@ -51,10 +44,10 @@ def named(pattern: str) -> list[Case]:
 def parser() -> argparse.ArgumentParser:
     """The options of this program."""
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
-    parser.add_argument("--case", action="extend", type=named, help="only these, such as put-1 or 'go-*' (repeatable)")
+    parser.add_argument("--case", action="extend", type=named, help="only these, such as quiet or 'go-*' (repeatable)")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=5.0, help="length of one measurement")
-    parser.add_argument("--megabytes", type=int, default=1024, help="data in the cases of maintenance")
+    parser.add_argument("--megabytes", type=int, default=1024, help="data in the case backup-restore")
     parser.add_argument("--quick", action="store_true", help="one short round: whether everything runs")
     parser.add_argument("--baseline", default="etcd", help="etcd, quorate, an etcd binary or another checkout")
     parser.add_argument("--candidate", default="quorate", help="the same")

@@ -1,6 +1,7 @@
 """`python -m bench.growth`: one node with a million small keys and with ten million, and puts beside each long task."""
 
 import argparse
+import subprocess
 import sys
 import threading
 import time
@@ -11,8 +12,17 @@ from pathlib import Path
 from typing import Final
 from urllib.request import ProxyHandler, build_opener
 
-from bench.cases.basic import BIG_QUOTA, LIST_PREFIX, MIB, list_key, preload
-from bench.cases.maintenance import CALL_S_MAX, PUT_RATE, download, wait_until_idle
+from bench.cases.basic import (
+    BIG_QUOTA,
+    CALL_S_MAX,
+    LIST_PREFIX,
+    MIB,
+    POLITE,
+    PUT_RATE,
+    list_key,
+    preload,
+    wait_until_idle,
+)
 from bench.generator import engine, http2, messages, unary
 from harness.nodes import servers
 from quorate.testing.ports import HOST
@@ -51,7 +61,7 @@ def beside_puts(node: servers.Node, work: Callable[[], object]) -> tuple[float, 
     ]
     over = threading.Event()
     with engine.Engine(channels, lambda: body) as driver, ThreadPoolExecutor(1) as thread:
-        puts = thread.submit(driver.open_loop, 1, PUT_RATE, CALL_S_MAX, 0, over.is_set)
+        puts = thread.submit(driver.open_loop, PUT_RATE, CALL_S_MAX, 0, over.is_set)
         try:
             took_s = timed(work)
         finally:
@@ -66,6 +76,12 @@ def click(node: servers.Node, paths: tuple[str, ...] = CLICKS) -> None:
     for path in paths:
         with build_opener(ProxyHandler({})).open(f"http://{node.endpoint}/v1/{path}", timeout=CALL_S_MAX) as answer:
             answer.read()
+
+
+def download(node: servers.Node) -> None:
+    """Take a backup in a separate process and discard it."""
+    command = ["nice", "-n", str(POLITE), sys.executable, "-m", "bench.generator.snapshot", node.endpoint]
+    subprocess.run(command, check=True, cwd=servers.ROOT, timeout=CALL_S_MAX)
 
 
 def measure(keys: int, parent: Path) -> dict[str, float]:

@@ -7,8 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from bench.cases.basic import BIG_QUOTA, Case, Context, Figures, Goal
-from bench.cases.maintenance import CALL_S_MAX, fill
+from bench.cases.basic import BIG_QUOTA, CALL_S_MAX, Case, Context, Figures, Goal, fill, generator
 from bench.generator import engine, messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
@@ -55,8 +54,7 @@ def _throughput(context: Context, *flags: str) -> float:
     with servers.running(context.product, 3, context.parent, flags) as cluster:
         if flags:
             _wait_shipped(cluster)
-        load = ("-m", "bench.generator.unary", "put", "--endpoints", cluster.leader().endpoint, "--connections", "100")
-        figures = servers.load([*load, "--seconds", str(context.seconds), "--warmup", str(context.warmup)])
+        figures = servers.load(generator(context, cluster.leader(), "put"))
         if flags:
             _wait_shipped(cluster)
     return figures["throughput"]

@@ -15,8 +15,7 @@ from typing import Final
 
 import grpc
 
-from bench.cases.basic import Case, Context, Figures, Goal
-from bench.cases.maintenance import fill
+from bench.cases.basic import Case, Context, Figures, Goal, fill
 from bench.generator import messages
 from harness.deadlines import wait_until
 from harness.nodes import servers

@@ -19,8 +19,7 @@ from typing import Final
 import grpc
 
 from bench.cases import go_client
-from bench.cases.basic import BIG_QUOTA, LIST_PREFIX, Case, Context, Figures, Goal, preload
-from bench.cases.maintenance import POLITE
+from bench.cases.basic import BIG_QUOTA, LIST_PREFIX, POLITE, Case, Context, Figures, Goal, preload
 from bench.generator import messages
 from harness.nodes import servers
 

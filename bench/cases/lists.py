@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final
 
-from bench.cases.basic import BIG_QUOTA, MIB, Case, Context, Figures, Goal
+from bench.cases.basic import BIG_QUOTA, MIB, Case, Context, Figures, Goal, put_all
 from bench.generator import engine, messages
 from harness.nodes import processes, servers
 from quorate.testing.ports import HOST
@@ -14,8 +14,6 @@ from quorate.testing.ports import HOST
 KEYS: Final = 20_000
 KEYS_QUICK: Final = 200
 VALUE_BYTES: Final = 3_000
-PUTS_PER_TXN: Final = 16  # a request larger than the initial window of a connection would wait for ever
-TXNS_IN_FLIGHT: Final = 4
 PREFIX: Final = b"registry/"
 END: Final = b"registry0"
 REPEATS: Final = 5  # the first answer may be slower than the rest
@@ -62,12 +60,7 @@ def long_lists(context: Context) -> Figures:
 
 def _fill(node: servers.Node, keys: int) -> None:
     value = bytes(range(250)) * (VALUE_BYTES // 250)
-    txns = (
-        messages.txn_puts([(b"%b%023d" % (PREFIX, n), value) for n in range(first, min(first + PUTS_PER_TXN, keys))])
-        for first in range(0, keys, PUTS_PER_TXN)
-    )
-    for _ in engine.pipeline(HOST, node.client_port, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
-        pass
+    put_all(node, [b"%b%023d" % (PREFIX, number) for number in range(keys)], value)
 
 
 def _median_ms(node: servers.Node, question: bytes) -> float:

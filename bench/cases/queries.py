@@ -2,21 +2,16 @@
 
 import http.client
 import json
-from functools import partial
 from statistics import median
 from typing import Final
 
-from bench.cases.basic import BIG_QUOTA, Case, Context, Figures, Goal
-from bench.cases.maintenance import IN_FLIGHT, beside, puts, wait_until_idle
-from bench.generator import engine, messages
+from bench.cases.basic import BIG_QUOTA, PUT_RATE, Case, Context, Figures, Goal, generator, put_all, wait_until_idle
 from harness.nodes import servers
-from quorate.testing.ports import HOST
 
 # By folder: number of keys, bytes of a key, and the value. JSON needs six bytes for a control character.
 FOLDERS: Final = {b"many": (100_000, 30, b"v" * 100), b"long": (3000, 4000, b"v"), b"large": (400, 30, b"\1" * 50_000)}
 QUICK_SHARE: Final = 100
 WINDOWS: Final = 3  # the median counts: a single stall, such as a checkpoint's, sets the p99 of a window
-TXN_BYTES: Final = 60_000  # fits into the window of an HTTP/2 stream
 WORDS: Final = "+".join("k" * length for length in range(1, 16)) + "+kz"  # as many as allowed, and only one is missing
 QUESTIONS: Final = {
     "search": (f"/v1/search?time=1&q={WORDS}", None),
@@ -38,26 +33,26 @@ def questions(context: Context) -> Figures:
     with servers.cluster(context.product, 1, context.parent, BIG_QUOTA) as cluster:
         cluster.start()
         node = cluster.nodes[0]
-        _fill(node, QUICK_SHARE if context.quick else 1)
+        for folder, (count, key_bytes, value) in FOLDERS.items():
+            numbers = range(count // QUICK_SHARE if context.quick else count)
+            put_all(node, [(b"%b/%06d" % (folder, number)).ljust(key_bytes, b"K") for number in numbers], value)
         _ask(node, "/v1/me", None)  # loads the code behind /v1
         if not context.quick:
             wait_until_idle(cluster)
         windows = range(1 if context.quick else WINDOWS)
-        idle_ms = median(servers.load(puts(node, context.seconds, context.warmup))["p99_ms"] for _ in windows)
+        puts = generator(context, node, "put", "--prefix", "beside/", "--rate", str(PUT_RATE))
+        idle_ms = median(servers.load(puts)["p99_ms"] for _ in windows)
         p99_ms = {}
         for name, question in list(QUESTIONS.items())[: 1 if context.quick else None]:
-            runs = [beside(context, node, partial(_ask, node, *question), context.seconds) for _ in windows]
-            p99_ms[f"{name}_put_p99_ms"] = median(run["p99_ms"] for run in runs)
+            p99_ms[f"{name}_put_p99_ms"] = median(_p99_ms_beside(puts, node, *question) for _ in windows)
     return {"idle_put_p99_ms": idle_ms, **p99_ms, "put_p99_grew": max(p99_ms.values()) / idle_ms}
 
 
-def _fill(node: servers.Node, share: int) -> None:
-    for folder, (count, key_bytes, value) in FOLDERS.items():
-        pairs = [((b"%b/%06d" % (folder, n)).ljust(key_bytes, b"K"), value) for n in range(count // share)]
-        step = min(100, TXN_BYTES // (key_bytes + len(value)))
-        txns = (messages.txn_puts(pairs[first : first + step]) for first in range(0, len(pairs), step))
-        for _ in engine.pipeline(HOST, node.client_port, messages.KV_TXN, txns, IN_FLIGHT):
-            pass
+def _p99_ms_beside(puts: list[str], node: servers.Node, target: str, body: object) -> float:
+    with servers.load_beside(puts) as load:
+        while load.poll() is None:
+            _ask(node, target, body)
+        return float(json.loads(load.communicate()[0])["p99_ms"])
 
 
 def _ask(node: servers.Node, target: str, body: object) -> None:

@@ -1,7 +1,6 @@
 """Drive many connections from one thread with epoll: closed loop, open loop, and single calls.
 
-It uses epoll directly, without an event loop library. So each wake-up of a connection costs one `recv` and one `send`,
-however many of its calls were answered.
+It uses epoll directly, without an event loop library. So each call costs one `recv` and one `send`.
 """
 
 import select
@@ -12,10 +11,10 @@ from array import array
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
-from bench.generator import http1, http2
+from bench.generator import http2
 
 RECV_BYTES: Final = 16_384
 LARGE_RECV_BYTES: Final = 100_000  # below the size from which glibc maps each buffer
@@ -23,18 +22,15 @@ CONNECT_TIMEOUT_S: Final = 10.0
 STALL_S: Final = 30.0  # a run without any answer for this long is aborted
 NEVER: Final = 2**62
 
-Client = http1.Connection | http2.Connection
-
 
 @dataclass(slots=True)
 class Channel:
-    """A connected socket, its protocol state, and the time at which each open call was (or should have been) sent."""
+    """A connected socket and its protocol state."""
 
     sock: socket.socket
-    client: Client
-    started: dict[int, int] = field(default_factory=dict)
+    client: http2.Connection
+    began: int = 0  # the time at which its open call was (or should have been) sent
     unsent: bytes = b""
-    held: int = 0  # calls that wait for the server's window
 
 
 @dataclass(slots=True)
@@ -43,14 +39,8 @@ class Outcome:
 
     latencies: "array[int]"
     seconds: float
-    completed: int
     errors: int
     first_error: str
-
-
-# Exceptions of a socket, or of TLS over one, that would block. Servers send records of at most RECV_BYTES, so that
-# no data stays in OpenSSL's buffer, where epoll would not see it.
-NOT_NOW: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 def dial(host: str, port: int, context: ssl.SSLContext | None, timeout_s: float) -> socket.socket:
@@ -60,9 +50,9 @@ def dial(host: str, port: int, context: ssl.SSLContext | None, timeout_s: float)
     return sock if context is None else context.wrap_socket(sock, server_hostname=host)
 
 
-def connect(host: str, port: int, client: Client, context: ssl.SSLContext | None = None) -> Channel:
+def connect(host: str, port: int, client: http2.Connection) -> Channel:
     """A non-blocking connection on which the HTTP/2 preface has been sent."""
-    sock = dial(host, port, context, CONNECT_TIMEOUT_S)
+    sock = dial(host, port, None, CONNECT_TIMEOUT_S)
     sock.sendall(client.take_out())
     sock.setblocking(False)
     return Channel(sock, client)
@@ -75,7 +65,7 @@ def send(channel: Channel, data: bytes, poller: select.epoll) -> None:
         return
     try:
         sent = channel.sock.send(data)
-    except NOT_NOW:
+    except BlockingIOError:
         sent = 0
     if sent < len(data):
         channel.unsent = data[sent:]
@@ -84,14 +74,14 @@ def send(channel: Channel, data: bytes, poller: select.epoll) -> None:
 
 def flush(channel: Channel, poller: select.epoll) -> None:
     """Send the rest of an earlier `send`."""
-    with suppress(*NOT_NOW):
+    with suppress(BlockingIOError):
         channel.unsent = channel.unsent[channel.sock.send(channel.unsent) :]
     if not channel.unsent:
         poller.modify(channel.sock.fileno(), select.EPOLLIN)
 
 
 class Engine:
-    """The channels of one run. Use as a context manager: leaving it closes every socket."""
+    """The channels of one run, each with at most one open call. Leaving the context closes every socket."""
 
     def __init__(self, channels: list[Channel], body: Callable[[], bytes]) -> None:
         self.channels = channels
@@ -110,124 +100,68 @@ class Engine:
         for channel in self.channels:
             channel.sock.close()
 
-    def closed_loop(self, streams: int, seconds: float, warmup: float, count: int = 0) -> Outcome:
-        """Keep `streams` calls open on every connection for a time, or until `count` were answered."""
-        clock = time.perf_counter_ns
-        begin = clock()
-        measured_from = begin + int(warmup * 1e9)
-        stop_at = measured_from + int(seconds * 1e9) if not count else NEVER
-        limit = count or NEVER
+    def closed_loop(self, seconds: float, warmup: float) -> Outcome:
+        """Send the next call on each connection as soon as its last one has ended."""
+        now = last_answer = time.perf_counter_ns()
+        measured_from = now + int(warmup * 1e9)
         latencies = array("q")
-        completed = answered = 0
         for channel in self.channels:
-            self._issue(channel, streams, begin)
-        now = last_answer = begin
-        while now < stop_at and answered < limit:
-            for fd, event in self.poller.poll(0.1):
-                channel = self._by_fd[fd]
-                if event & select.EPOLLOUT:
-                    flush(channel, self.poller)
-                    if event == select.EPOLLOUT:
-                        continue
-                done = self._read(channel)
-                now = clock()
-                if not done:
-                    self._after_read(channel, now)
-                    continue
-                started = channel.started
-                if now >= measured_from:
-                    completed += len(done)
-                    for stream_id in done:
-                        began = started.pop(stream_id)
-                        if began >= measured_from:
-                            latencies.append(now - began)
-                else:
-                    for stream_id in done:
-                        del started[stream_id]
-                answered += len(done)
-                last_answer = now
-                self._issue(channel, len(done), now)
-            now = clock()
+            self._issue(channel, now)
+        while now < measured_from + seconds * 1e9:
+            for channel in self._ended(0.1):
+                last_answer = time.perf_counter_ns()
+                if channel.began >= measured_from:
+                    latencies.append(last_answer - channel.began)
+                self._issue(channel, last_answer)
+            now = time.perf_counter_ns()
             if now - last_answer > STALL_S * 1e9:
                 raise http2.ProtocolError(f"no answer for {STALL_S} s: {self._errors()[1]}")
-        return Outcome(latencies, (now - measured_from) / 1e9, completed, *self._errors())
+        return Outcome(latencies, (now - measured_from) / 1e9, *self._errors())
 
-    def open_loop(
-        self, streams: int, rate: float, seconds: float, warmup: float, is_over: Callable[[], bool] = bool
-    ) -> Outcome:
+    def open_loop(self, rate: float, seconds: float, warmup: float, is_over: Callable[[], bool] = bool) -> Outcome:
         """Send at a fixed rate, independent of the answers. Latency counts from the time at which a call was due.
 
-        At most `streams` calls are open on a connection. Further calls wait, and this time is part of their latency.
-        `is_over` ends the run early.
+        A call waits for an idle connection, and this time is part of its latency. `is_over` ends the run early.
         """
-        clock = time.perf_counter_ns
-        begin = clock()
-        measured_from = begin + int(warmup * 1e9)
-        stop_at = measured_from + int(seconds * 1e9)
-        interval = 1e9 / rate
+        now = due = time.perf_counter_ns()
+        measured_from = now + int(warmup * 1e9)
         latencies = array("q")
-        completed = issued = 0
-        idle = deque(channel for _ in range(streams) for channel in self.channels)
-        now = begin
-        while now < stop_at and not is_over():
-            while idle and (due := begin + int(issued * interval)) <= now:
-                self._issue(idle.popleft(), 1, due)
-                issued += 1
-            wait = 0.05 if not idle else max(0.0, (begin + issued * interval - clock()) / 1e9)
-            for fd, event in self.poller.poll(min(wait, 0.05)):
-                channel = self._by_fd[fd]
-                if event & select.EPOLLOUT:
-                    flush(channel, self.poller)
-                done = self._read(channel) if event & ~select.EPOLLOUT else []
-                now = clock()
-                for stream_id in done:
-                    began = channel.started.pop(stream_id)
-                    idle.append(channel)
-                    if began >= measured_from:
-                        latencies.append(now - began)
-                        completed += 1
-                if not done:
-                    self._after_read(channel, now)
-            now = clock()
-        return Outcome(latencies, (now - measured_from) / 1e9, completed, *self._errors())
+        idle = deque(self.channels)
+        while now < measured_from + seconds * 1e9 and not is_over():
+            while idle and due <= now:
+                self._issue(idle.popleft(), due)
+                due += int(1e9 / rate)
+            wait_s = max(0.0, (due - time.perf_counter_ns()) / 1e9) if idle else 0.05
+            for channel in self._ended(min(wait_s, 0.05)):
+                idle.append(channel)
+                if channel.began >= measured_from:
+                    latencies.append(time.perf_counter_ns() - channel.began)
+            now = time.perf_counter_ns()
+        return Outcome(latencies, (now - measured_from) / 1e9, *self._errors())
 
-    def _issue(self, channel: Channel, calls: int, now: int) -> None:
-        client, started = channel.client, channel.started
-        if calls == 1 and not client.out and client.can_send(len(body := self._body())):
-            started[client.next_stream_id] = now
-            send(channel, client.request(body), self.poller)
-            return
-        parts = [client.take_out()] if client.out else []
-        for issued in range(calls):
-            body = self._body()
-            if not client.can_send(len(body)):
-                channel.held += calls - issued
-                break
-            started[client.next_stream_id] = now
-            parts.append(client.request(body))
-        data = parts[0] if len(parts) == 1 else b"".join(parts)
-        if data:
-            send(channel, data, self.poller)
+    def _issue(self, channel: Channel, began: int) -> None:
+        """One small call at a time cannot exhaust the server's window."""
+        channel.began = began
+        send(channel, channel.client.request(self._body()), self.poller)
 
-    def _read(self, channel: Channel) -> list[int]:
-        try:
-            data = channel.sock.recv(RECV_BYTES)
-        except NOT_NOW:
-            return []
-        if not data:
-            raise http2.ProtocolError(f"closed by the server: {channel.client.first_error}")
-        return channel.client.receive(data)
-
-    def _after_read(self, channel: Channel, now: int) -> None:
-        """Handle a read without an answer: failures, window updates, acknowledgements to send."""
-        again, channel.held = channel.held, 0
-        failed = channel.client.failed
-        for stream_id in failed:
-            channel.started.pop(stream_id, None)
-        again += len(failed)
-        failed.clear()
-        if again or channel.client.out:
-            self._issue(channel, again, now)
+    def _ended(self, timeout_s: float) -> Iterator[Channel]:
+        """Serve the sockets once, and yield the channels whose call has succeeded. A failed call is repeated."""
+        for fd, event in self.poller.poll(timeout_s):
+            channel = self._by_fd[fd]
+            client = channel.client
+            if event & select.EPOLLOUT:
+                flush(channel, self.poller)
+            if not event & ~select.EPOLLOUT:
+                continue
+            if not (data := channel.sock.recv(RECV_BYTES)):
+                raise http2.ProtocolError(f"closed by the server: {client.first_error}")
+            if client.receive(data):
+                yield channel
+            elif client.failed:
+                client.failed.clear()
+                self._issue(channel, channel.began)
+            if client.out:
+                send(channel, client.take_out(), self.poller)
 
     def _errors(self) -> tuple[int, str]:
         errors = sum(channel.client.errors for channel in self.channels)
@@ -242,7 +176,6 @@ def pipeline(
     messages: Iterator[bytes],
     window: int,
     timeout_s: float = 60.0,
-    token: str = "",
     context: ssl.SSLContext | None = None,
 ) -> Iterator[bytes]:
     """Many unary calls on one connection, `window` at a time. Returns the answers in the order of their arrival.
@@ -254,7 +187,7 @@ def pipeline(
     def collect(stream_id: int, data: bytes) -> None:
         parts.setdefault(stream_id, []).append(data)
 
-    client = http2.Connection(path, f"{host}:{port}", collect, http2.metadata(token))
+    client = http2.Connection(path, f"{host}:{port}", collect)
     in_flight = 0
     with dial(host, port, context, timeout_s) as sock:
         waiting = next(messages, None)
@@ -276,16 +209,10 @@ def pipeline(
 
 
 def call(
-    host: str,
-    port: int,
-    path: str,
-    message: bytes,
-    timeout_s: float = 30.0,
-    token: str = "",
-    context: ssl.SSLContext | None = None,
+    host: str, port: int, path: str, message: bytes, timeout_s: float = 30.0, context: ssl.SSLContext | None = None
 ) -> bytes:
     """One blocking unary call on a connection of its own: the response message. Raises as `pipeline` does."""
-    return next(pipeline(host, port, path, iter([message]), 1, timeout_s, token, context))
+    return next(pipeline(host, port, path, iter([message]), 1, timeout_s, context))
 
 
 def download(host: str, port: int, path: str, message: bytes) -> int:

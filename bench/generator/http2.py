@@ -45,12 +45,7 @@ def grpc_message(message: bytes) -> bytes:
     return b"\0" + len(message).to_bytes(4) + message
 
 
-def metadata(token: str) -> tuple[tuple[str, str], ...]:
-    """The metadata that a caller with this token sends with each call."""
-    return (("token", token),) if token else ()
-
-
-def _header_blocks(path: str, authority: str, extra: tuple[tuple[str, str], ...]) -> tuple[bytes, bytes]:
+def _header_blocks(path: str, authority: str) -> tuple[bytes, bytes]:
     headers = [
         (":method", "POST"),
         (":scheme", "http"),
@@ -59,7 +54,6 @@ def _header_blocks(path: str, authority: str, extra: tuple[tuple[str, str], ...]
         ("content-type", "application/grpc"),
         ("user-agent", "quorate-bench"),
         ("te", "trailers"),
-        *extra,
     ]
     encoder = Encoder()
     first = encoder.encode(headers)
@@ -90,18 +84,10 @@ class Connection:
         "next_stream_id",
         "out",
         "sink",
-        "stream_window",
-        "streams_max",
     )
 
-    def __init__(
-        self,
-        path: str,
-        authority: str,
-        sink: Callable[[int, bytes], None] | None = None,
-        metadata: tuple[tuple[str, str], ...] = (),
-    ) -> None:
-        self._block_first, self._block = _header_blocks(path, authority, metadata)
+    def __init__(self, path: str, authority: str, sink: Callable[[int, bytes], None] | None = None) -> None:
+        self._block_first, self._block = _header_blocks(path, authority)
         self._heads: dict[int, bytes] = {}
         self._decoder = Decoder()
         self._blocks_seen: dict[bytes, tuple[str | None, str]] = {}
@@ -110,8 +96,6 @@ class Connection:
         self._stream_received: dict[int, int] = {}
         self._send_window = WINDOW_DEFAULT
         self._message = ""
-        self.stream_window = WINDOW_DEFAULT
-        self.streams_max = WINDOW_LARGEST
         self.next_stream_id = 1
         self.errors = 0
         self.failed: list[int] = []  # failed streams, for callers that wait for one of them
@@ -245,7 +229,6 @@ class Connection:
             if stream_id == 0:
                 self._send_window += frames.uint32(payload)
         elif kind == SETTINGS and not flags & ACK:
-            self._settings(payload)
             self.out += frame(SETTINGS, ACK, 0)
         elif kind == PING and not flags & ACK:
             self.out += frame(PING, ACK, 0, payload)
@@ -253,10 +236,3 @@ class Connection:
             self._fail(stream_id, f"RST_STREAM {frames.uint32(payload)}")
         elif kind == GOAWAY:
             raise ProtocolError(f"GOAWAY {payload[4:]!r}")
-
-    def _settings(self, payload: bytes) -> None:
-        for name, value in frames.setting_pairs(payload):
-            if name == frames.MAX_CONCURRENT_STREAMS:
-                self.streams_max = value
-            elif name == frames.INITIAL_WINDOW_SIZE:
-                self.stream_window = value

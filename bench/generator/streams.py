@@ -2,7 +2,8 @@
 
 import select
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from itertools import islice
 from typing import Final
 
 from bench.generator import engine, http2, messages
@@ -66,7 +67,6 @@ class Streams:
     def __init__(self, endpoints: list[tuple[str, int]], path: str, count: int) -> None:
         self.poller = select.epoll()
         self.all = [Stream(endpoints[n % len(endpoints)], path, self.poller) for n in range(count)]
-        self.also: dict[int, Callable[[], None]] = {}  # other sockets on the poller, and their readers
         self._by_fd = {stream.fd: stream for stream in self.all}
 
     def __enter__(self) -> "Streams":
@@ -80,33 +80,24 @@ class Streams:
     def readable(self, timeout: float = 0.05) -> Iterator[Stream]:
         """The streams with new data. Also sends the rest of earlier writes."""
         for fd, event in self.poller.poll(timeout):
-            if fd in self.also:
-                self.also[fd]()
-                continue
             stream = self._by_fd[fd]
             if event & select.EPOLLOUT:
                 engine.flush(stream.channel, self.poller)
             if event & ~select.EPOLLOUT:
                 yield stream
 
-    def watch(self, keys: list[bytes], start_revision: int = 0) -> None:
+    def watch(self, keys: list[bytes]) -> None:
         """Create one watcher for each key, distributed over the streams. Returns when all are created."""
-        pending = {
-            stream.fd: iter(
-                [messages.watch_create(key, start_revision=start_revision) for key in keys[n :: len(self.all)]]
-            )
-            for n, stream in enumerate(self.all)
-        }
+        pending = {stream.fd: map(messages.watch_create, keys[n :: len(self.all)]) for n, stream in enumerate(self.all)}
         for stream in self.all:
-            stream.send([m for _, m in zip(range(CREATES_IN_FLIGHT), pending[stream.fd], strict=False)])
+            stream.send(list(islice(pending[stream.fd], CREATES_IN_FLIGHT)))
         created = 0
         deadline = time.monotonic() + STALL_S
         while created < len(keys):
             for stream in self.readable():
                 answered = sum(messages.first_number(message, 3) for message in stream.messages())
                 created += answered
-                more = [m for _, m in zip(range(answered), pending[stream.fd], strict=False)]
-                if more:
+                if more := list(islice(pending[stream.fd], answered)):
                     stream.send(more)
             if time.monotonic() > deadline:
                 raise http2.ProtocolError(f"{created} of {len(keys)} watchers created")

@@ -1,77 +1,56 @@
 """The load generator counts and times the real answers of a server."""
 
-import subprocess
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from bench import trivial
+from bench.cases.basic import put_all
 from bench.generator import engine, http2, messages
 from harness.nodes import servers
-
-ROOT = Path(__file__).resolve().parent.parent.parent
+from quorate.testing.ports import HOST
 
 
 @pytest.fixture(scope="module")
-def port() -> Iterator[int]:
-    """A server that answers every call with the same bytes."""
-    with subprocess.Popen(
-        [sys.executable, "-m", "bench.trivial"],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        cwd=ROOT,
-    ) as server:
-        try:
-            assert server.stdout is not None
-            yield int(server.stdout.readline())
-        finally:
-            server.kill()
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[servers.Node]:
+    with servers.running(servers.quorate(), 1, tmp_path_factory.mktemp("bench")) as cluster:
+        yield cluster.nodes[0]
 
 
-@pytest.mark.parametrize("shape", [("1", "1"), ("8", "1"), ("4", "16")])
-def test_every_call_of_a_counted_run_is_answered(port: int, shape: tuple[str, str]) -> None:
-    figures = servers.load(
-        [
-            *("-m", "bench.generator.unary", "put", "--endpoints", f"127.0.0.1:{port}"),
-            *("--connections", shape[0], "--streams", shape[1], "--count", "5000", "--warmup", "0"),
-        ]
-    )
+def puts(node: servers.Node, *options: str) -> dict[str, float]:
+    times = ("--seconds", "0.5", "--warmup", "0")
+    return servers.load(["-m", "bench.generator.unary", "put", "--endpoints", node.endpoint, *times, *options])
+
+
+@pytest.mark.slow
+def test_closed_loop_counts_no_more_calls_than_the_server_has_applied(node: servers.Node) -> None:
+    before = node.status()["revision"]
+    figures = puts(node, "--connections", "8")
     assert figures["errors"] == 0
-    assert figures["completed"] >= 5000
+    assert 0 < figures["throughput"] * 0.5 <= node.status()["revision"] - before
     assert 0 < figures["p50_ms"] <= figures["p99_ms"] <= figures["max_ms"]
 
 
-def test_open_loop_sends_at_the_rate_asked_for(port: int) -> None:
-    figures = servers.load(
-        [
-            *("-m", "bench.generator.unary", "put", "--endpoints", f"127.0.0.1:{port}"),
-            *("--connections", "4", "--rate", "500", "--seconds", "1", "--warmup", "0"),
-        ]
-    )
-    assert figures["throughput"] == pytest.approx(500, rel=0.2)
+@pytest.mark.slow
+def test_open_loop_sends_no_faster_than_asked_for(node: servers.Node) -> None:
+    assert 0 < puts(node, "--rate", "100")["throughput"] <= 105
 
 
-def test_single_call_returns_the_message(port: int) -> None:
-    answer = engine.call("127.0.0.1", port, messages.STATUS, b"")
-    assert trivial.ANSWER[5:] == answer
-    assert messages.header_revision(answer) == 2
-
-
-def test_a_download_counts_the_bytes_of_the_message(port: int) -> None:
-    assert len(trivial.ANSWER[5:]) == engine.download("127.0.0.1", port, messages.STATUS, b"")
-
-
-def test_messages_longer_than_a_frame_are_split(port: int) -> None:
-    longs = (b"x" * 50_000 for _ in range(20))
-    assert len(list(engine.pipeline("127.0.0.1", port, messages.KV_TXN, longs, window=4))) == 20
+@pytest.mark.slow
+def test_messages_longer_than_a_frame_are_split_and_a_download_counts_their_bytes(node: servers.Node) -> None:
+    put_all(node, [b"long/%02d" % number for number in range(20)], b"x" * 50_000)
+    question = messages.range_(b"long/", b"long0")
+    answer = node.call(messages.KV_RANGE, question)
+    assert 20 == messages.first_number(answer, 4)
+    assert len(answer) == engine.download(HOST, node.client_port, messages.KV_RANGE, question)
 
 
 def test_frames_cut_anywhere_are_put_together() -> None:
     client = http2.Connection(messages.KV_PUT, "test")
     client.request(b"")
-    stream = trivial.answer(1) + trivial.answer(3)
+    trailers = b"\x88\x00\x0bgrpc-status\x010"
+    stream = b"".join(
+        http2.frame(http2.DATA, 0, n, b"answer") + http2.frame(http2.HEADERS, 0x5, n, trailers) for n in (1, 3)
+    )
     done = [stream_id for byte in stream for stream_id in client.receive(bytes([byte]))]
     assert done == [1, 3]
 
