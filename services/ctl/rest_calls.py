@@ -9,8 +9,6 @@ import http.client
 import json
 import socket
 import ssl
-from contextlib import closing
-from email.utils import parsedate_to_datetime
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
@@ -20,6 +18,7 @@ from quorate.client.tls import TlsFiles
 from quorate.ctl.failures import BAD_CONNECTION, BAD_FEATURE, Failure
 from quorate.ctl.output.visible import sentence
 from quorate.ctl.settings import COMMAND_TIMEOUT_S, Settings, credentials
+from quorate.node import http_calls
 
 Answer = dict[str, Any]
 FORMATS: Final = ("simple", "json", "table", "fields")  # protobuf has no messages for these answers
@@ -74,10 +73,8 @@ class Rest:
     def metrics(self, endpoint: str) -> tuple[str, float | None]:
         """The text of /metrics and the Unix time of its Date header; empty and None if the request fails."""
         try:
-            with closing(self._connection(endpoint)) as connection:
-                connection.request("GET", "/metrics")
-                answer = connection.getresponse()
-                return answer.read().decode(), parsedate_to_datetime(answer.headers.get("Date", "")).timestamp()
+            answer = http_calls.call(self._connection(endpoint), "GET", "/metrics")
+            return answer.body.decode(), answer.date()
         except (OSError, ValueError, http.client.HTTPException):
             return "", None
 
@@ -86,21 +83,18 @@ class Rest:
         headers = {"Accept": accept, "Content-Type": "application/json"}
         if self._token:
             headers["Authorization"] = self._token
+        text = None if body is None else json.dumps(body)
         connection.connect()
         try:
-            connection.request(method, f"/v1{path}", None if body is None else json.dumps(body), headers)
-            answer = connection.getresponse()
-            content = answer.read()
+            answer = http_calls.call(connection, method, f"/v1{path}", headers, text)
         except (OSError, http.client.HTTPException) as error:
             if method == "GET" or path == "/session":
                 raise
             raise Failure(f"the answer was lost, and the request may have been carried out: {error}") from None
-        finally:
-            connection.close()
         if answer.status < 300:
-            return content
+            return answer.body
         try:
-            raise Failure(sentence(json.loads(content)["message"]))
+            raise Failure(sentence(json.loads(answer.body)["message"]))
         except (ValueError, KeyError, TypeError):
             raise Failure(NOT_THERE if answer.status == 404 else f"{answer.status} {answer.reason}") from None
 

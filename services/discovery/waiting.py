@@ -15,7 +15,7 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 from quorate.consensus.members.membership import Member
-from quorate.consensus.peers.connections import listen, read_head, shake_hands, to_peer
+from quorate.consensus.peers.connections import ask_peer, listen, read_head, shake_hands
 from quorate.consensus.peers.handshake import BadRequest, pack_response, parse_request
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
@@ -59,10 +59,9 @@ class WaitingPort:
 
     def ask(self, url: str) -> list[Member] | None:
         """The members that a running peer lists; None for a waiting one. OSError or ValueError for anything else."""
-        with to_peer(url, ANSWER_S, self._dialling) as connection:
-            connection.request("GET", "/members", headers={SENDER: quote(self._own_url), OFFER: quote(self.offer)})
-            response = connection.getresponse()
-            body = response.read(BODY_BYTES_MAX).decode()
+        headers = {SENDER: quote(self._own_url), OFFER: quote(self.offer)}
+        response = ask_peer(url, ANSWER_S, self._dialling, "GET", "/members", headers, BODY_BYTES_MAX)
+        body = response.body.decode()
         if response.status == HTTPStatus.OK and isinstance(listed := json.loads(body), list):
             return [Member.from_json(fields) for fields in listed]
         if not body.startswith(GREETING):

@@ -12,7 +12,7 @@ import contextlib
 import errno
 import socket
 import ssl
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from struct import Struct
 from typing import TYPE_CHECKING, Final
@@ -26,7 +26,7 @@ from quorate.node.tls.failures import CLOSED, explain
 from quorate.wire import system
 
 if TYPE_CHECKING:
-    from http.client import HTTPConnection
+    from quorate.node.http_calls import HttpAnswer
 
 HANDSHAKE_RECORD: Final = b"\x16"  # first byte of a TLS connection
 BODY_BYTES_MAX: Final = 4096  # of a plain request
@@ -49,24 +49,25 @@ class Refused(Exception):
         self.status = status
 
 
-@contextlib.contextmanager
-def to_peer(url: str, timeout_s: float, context: Contexts) -> Iterator[HTTPConnection]:
-    """A connection for plain requests to a peer url; `context` is for https. Raises OSError, or ValueError if the
-    response is not HTTP.
-    """
-    from http.client import HTTPConnection, HTTPException, HTTPSConnection  # only members that join or heal need it
+def ask_peer(
+    url: str,
+    timeout_s: float,
+    context: Contexts,
+    method: str,
+    path: str,
+    headers: Mapping[str, str] | None = None,
+    bytes_max: int | None = None,
+) -> HttpAnswer:
+    """A plain request to a peer url; `context` is for https. Raises OSError, or ValueError if the answer is no HTTP."""
+    from http.client import HTTPException  # only members that join or heal need it
 
-    parts = urlsplit(url)
-    if parts.scheme == "https":
-        connection: HTTPConnection = HTTPSConnection(parts.netloc, timeout=timeout_s, context=context())
-    else:
-        connection = HTTPConnection(parts.netloc, timeout=timeout_s)
+    from quorate.node import http_calls
+
+    connection = http_calls.connection_to(url, timeout_s, context)
     try:
-        yield connection
+        return http_calls.call(connection, method, path, headers, bytes_max=bytes_max)
     except HTTPException as error:
         raise ValueError(f"{url} does not answer as a member: {str(error) or type(error).__name__}") from error
-    finally:
-        connection.close()
 
 
 def tune(connection: socket.socket, silence_ms: int) -> None:

@@ -21,7 +21,7 @@ from google.protobuf.message import Message
 from quorate.consensus.cluster.calls import Calls
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members.membership import Member, Membership, derive_member_id, pack_newcomer
-from quorate.consensus.peers.connections import Contexts, to_peer
+from quorate.consensus.peers.connections import Contexts, ask_peer
 from quorate.consensus.peers.handshake import REPLACE_PATH, BadRequest, Request, pack_response
 from quorate.consensus.raft.confchange import replacement
 from quorate.node import logs
@@ -70,13 +70,10 @@ def claim_sender(context: Contexts, timeout_s: float = ANSWER_TIMEOUT_S) -> Send
     """
 
     def send(url: str, claim: Claim) -> Grant:
-        with to_peer(url, timeout_s, context) as connection:
-            connection.request("POST", REPLACE_PATH, headers=_headers(claim))
-            response = connection.getresponse()
-            body = response.read()
-            if response.status != HTTPStatus.OK:
-                raise refusal(url, HTTPStatus(response.status), body)
-            return _unpack(json.loads(body))
+        response = ask_peer(url, timeout_s, context, "POST", REPLACE_PATH, _headers(claim))
+        if response.status != HTTPStatus.OK:
+            raise refusal(url, HTTPStatus(response.status), response.body)
+        return _unpack(json.loads(response.body))
 
     return send
 

@@ -14,7 +14,7 @@ from http import HTTPStatus
 from typing import Final
 
 from quorate.consensus.members.membership import Member
-from quorate.consensus.peers.connections import Contexts, to_peer
+from quorate.consensus.peers.connections import Contexts, ask_peer
 from quorate.consensus.peers.handshake import MEMBERSHIP_INDEX, REACHED
 from quorate.node import logs
 from quorate.node.process.lifecycle import OperatorError
@@ -148,19 +148,16 @@ def fetch_members(context: Contexts) -> FetchMembers:
     """Make a function that requests `/members` from a peer port; `context` is for https."""
 
     def fetch(url: str, timeout_s: float) -> Known:
-        with to_peer(url, timeout_s, context) as connection:
-            connection.request("GET", "/members")
-            response = connection.getresponse()
-            body = response.read()
-            if response.status != HTTPStatus.OK:
-                raise ValueError(f"peer answered with status {response.status}")
-            cluster_id = int(response.headers.get("X-Etcd-Cluster-ID", ""), 16)
-            listed = json.loads(body)
-            if not isinstance(listed, list):
-                raise ValueError("peer answered with something else than its members")
-            index = int(response.headers.get(MEMBERSHIP_INDEX, "0"))
-            dialled = response.headers.get(REACHED)
-            reached = None if dialled is None else frozenset(int(one, 16) for one in dialled.split())
-            return Known(cluster_id, [Member.from_json(fields) for fields in listed], index, reached)
+        response = ask_peer(url, timeout_s, context, "GET", "/members")
+        if response.status != HTTPStatus.OK:
+            raise ValueError(f"peer answered with status {response.status}")
+        cluster_id = int(response.headers.get("X-Etcd-Cluster-ID", ""), 16)
+        listed = json.loads(response.body)
+        if not isinstance(listed, list):
+            raise ValueError("peer answered with something else than its members")
+        index = int(response.headers.get(MEMBERSHIP_INDEX, "0"))
+        dialled = response.headers.get(REACHED)
+        reached = None if dialled is None else frozenset(int(one, 16) for one in dialled.split())
+        return Known(cluster_id, [Member.from_json(fields) for fields in listed], index, reached)
 
     return fetch

@@ -8,7 +8,7 @@ from contextlib import suppress
 from threading import Thread
 from typing import Final
 
-from quorate.consensus.peers.connections import to_peer
+from quorate.consensus.peers.connections import ask_peer
 from quorate.consensus.start.member_list import Known, fetch_members
 from quorate.discovery.roster.rules import Census
 from quorate.discovery.waiting import BODY_BYTES_MAX, GREETING
@@ -58,7 +58,7 @@ class Peers:
         return known if is_itself else "the member that answers has another peer URL"
 
     def _is_waiting(self, url: str) -> bool:
-        with suppress(OSError, ValueError), to_peer(url, ANSWER_S, self._dialling) as connection:
-            connection.request("GET", "/members")
-            return connection.getresponse().read(BODY_BYTES_MAX).startswith(GREETING.encode())
+        with suppress(OSError, ValueError):
+            response = ask_peer(url, ANSWER_S, self._dialling, "GET", "/members", bytes_max=BODY_BYTES_MAX)
+            return response.body.startswith(GREETING.encode())
         return False

@@ -8,12 +8,12 @@ from __future__ import annotations
 import json
 import ssl
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPException
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from quorate.node import text_files
+from quorate.node import http_calls, text_files
 from quorate.node.settings import roster
 from quorate.node.settings.config import Config
 
@@ -59,21 +59,19 @@ def _of_scale(url: str) -> int:
 def _get(url: str) -> bytes:
     """Uses no proxy and follows no redirect. The pod's token goes only to a server that the pod's CA has signed."""
     parts, headers = urlsplit(url), {"Accept": "application/json"}
+    connection = http_calls.connection_to(url, ANSWER_S, _trusting_the_pods_ca)
     if parts.scheme == "https":
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the strict checks of the default reject older clusters' CAs
-        context.load_verify_locations(ACCOUNT / "ca.crt")
         headers["Authorization"] = f"Bearer {(ACCOUNT / 'token').read_text().strip()}"
-        connection: HTTPConnection = HTTPSConnection(parts.netloc, timeout=ANSWER_S, context=context)
-    else:
-        connection = HTTPConnection(parts.netloc, timeout=ANSWER_S)
-    try:
-        connection.request("GET", parts.path, headers=headers)
-        response = connection.getresponse()
-        if response.status in REFUSALS:
-            cure = "the service account needs the right to get statefulsets/scale"
-            raise RefusedSize(f"{url} (--roster-size) answers with status {response.status}: {cure}")
-        if response.status != HTTPStatus.OK:
-            raise ValueError(f"it answers with status {response.status}")
-        return response.read(BODY_BYTES_MAX)
-    finally:
-        connection.close()
+    response = http_calls.call(connection, "GET", parts.path, headers, bytes_max=BODY_BYTES_MAX)
+    if response.status in REFUSALS:
+        cure = "the service account needs the right to get statefulsets/scale"
+        raise RefusedSize(f"{url} (--roster-size) answers with status {response.status}: {cure}")
+    if response.status != HTTPStatus.OK:
+        raise ValueError(f"it answers with status {response.status}")
+    return response.body
+
+
+def _trusting_the_pods_ca() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the strict checks of the default reject older clusters' CAs
+    context.load_verify_locations(ACCOUNT / "ca.crt")
+    return context

@@ -6,16 +6,15 @@ import asyncio
 import json
 import ssl
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import replace
-from email.utils import parsedate_to_datetime
-from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from http.client import HTTPConnection, HTTPException
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from pydantic import BaseModel
 
 from quorate.doctor import survey
+from quorate.node import http_calls
 from quorate.node.settings.config import Config
 from quorate.node.tls import contexts, failures, policy
 
@@ -76,26 +75,24 @@ class _ClientPort:
         self._headers = {"Authorization": token} if token else {}
 
     def get(self, path: str) -> dict[str, Any]:
-        answer, body = self._read(f"/v1{path}")
+        answer = self._read(f"/v1{path}")
         if answer.status != 200:
             raise ValueError(f"{answer.status} {answer.reason}")
-        found = json.loads(body)
+        found = json.loads(answer.body)
         return found if isinstance(found, dict) else {}
 
     def metrics(self, endpoint: str) -> tuple[str, float | None]:
         try:
-            answer, body = self._read("/metrics")
-            return body.decode(), parsedate_to_datetime(answer.headers.get("Date", "")).timestamp()
+            answer = self._read("/metrics")
+            return answer.body.decode(), answer.date()
         except (OSError, ValueError, HTTPException):
             return "", None
 
-    def _read(self, path: str) -> tuple[HTTPResponse, bytes]:
-        with closing(_connection(self._url, CONNECT_S, self._context)) as connection:
-            connection.connect()
-            connection.sock.settimeout(STATE_S)
-            connection.request("GET", path, headers=self._headers)
-            answer = connection.getresponse()
-            return answer, answer.read(STATE_BYTES_MAX)
+    def _read(self, path: str) -> http_calls.HttpAnswer:
+        connection = _connection(self._url, CONNECT_S, self._context)
+        connection.connect()
+        connection.sock.settimeout(STATE_S)
+        return http_calls.call(connection, "GET", path, self._headers, bytes_max=STATE_BYTES_MAX)
 
     def _context(self) -> ssl.SSLContext:
         files = replace(policy.client_side(self._config), cert_file="", key_file="")
@@ -104,15 +101,11 @@ class _ClientPort:
 
 def _fetch(config: Config, url: str) -> Report:
     context = contexts.DialContexts(policy.peer_side(config)).context
-    with closing(_connection(url, ANSWER_S, context)) as connection:
-        connection.request("GET", PATH)
-        return Report.model_validate(json.loads(connection.getresponse().read(ANSWER_BYTES_MAX)))
+    answer = http_calls.call(_connection(url, ANSWER_S, context), "GET", PATH, bytes_max=ANSWER_BYTES_MAX)
+    return Report.model_validate(json.loads(answer.body))
 
 
 def _connection(url: str, timeout_s: float, context: Callable[[], ssl.SSLContext]) -> HTTPConnection:
-    parts = urlsplit(url)
-    if parts.scheme == "https":
-        return HTTPSConnection(parts.netloc, timeout=timeout_s, context=context())
-    if parts.scheme != "http":
+    if urlsplit(url).scheme not in ("http", "https"):
         raise ValueError("the URL is not one of HTTP")
-    return HTTPConnection(parts.netloc, timeout=timeout_s)
+    return http_calls.connection_to(url, timeout_s, context)
