@@ -29,6 +29,7 @@ from quorate.proto import rpc_pb2
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.ranges import OPEN_END
+from quorate.wire.varints import read_varint
 from quorate.wire.watching import Form
 
 QUEUE_BYTES_MAX: Final = 1024 * 1024
@@ -554,15 +555,7 @@ def _cuts(events: bytes, bytes_max: int) -> list[int]:
     cuts = [0]
     position = 0
     while position < len(events):
-        at = position + 1
-        length = shift = 0
-        while True:
-            byte = events[at]
-            at += 1
-            length |= (byte & 0x7F) << shift
-            shift += 7
-            if byte < 0x80:
-                break
+        length, at = read_varint(events, position + 1)
         end = at + length
         if end - cuts[-1] >= bytes_max and position > cuts[-1]:
             cuts.append(position)

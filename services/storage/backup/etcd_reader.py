@@ -20,7 +20,7 @@ from quorate.storage.backup import importer, moments_backup, v2_backup
 from quorate.storage.backup.bbolt.layout import HEAD, MAGIC
 from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
 from quorate.storage.backup.importer import Record, Revisions, TimeToLive, Users
-from quorate.storage.db.records import read_varint
+from quorate.wire.varints import read_varint
 
 _REVISION: Final = Struct(">QcQ")
 _TOMBSTONE: Final = b"t"

@@ -10,8 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.proto import kv_pb2
-
-_SHORT: Final = [bytes((n,)) if n < 0x80 else bytes((n & 0x7F | 0x80, n >> 7)) for n in range(1 << 10)]
+from quorate.wire.varints import read_varint, varint
 
 BLOB_TAG: Final = b"\x12"
 KEY_TAG: Final = b"\x0a"
@@ -25,37 +24,6 @@ LEASE_TAG: Final = b"\x30"
 # Data of a key's newest record that the next put needs: the create_revision field as encoded in the KeyValue,
 # and the version. A plain tuple, because each put makes one.
 Facts = tuple[bytes, int]
-
-
-def varint(number: int) -> bytes:
-    """`number` as a protobuf varint. A negative int64 takes ten bytes."""
-    if 0 <= number < 0x400:
-        return _SHORT[number]
-    if 0x400 <= number < 0x4000:
-        return (number & 0x7F | number << 1 & 0x7F00 | 0x80).to_bytes(2, "little")
-    if 0x4000 <= number < 0x200000:
-        return (number & 0x7F | number << 1 & 0x7F00 | number << 2 & 0x7F0000 | 0x8080).to_bytes(3, "little")
-    if number < 0:
-        number += 1 << 64
-    octets = []
-    while number > 0x7F:
-        octets.append(number & 0x7F | 0x80)
-        number >>= 7
-    octets.append(number)
-    return bytes(octets)
-
-
-def read_varint(data: bytes, position: int) -> tuple[int, int]:
-    """(number, position after it). IndexError if there is no varint of at most 64 bits."""
-    number = shift = 0
-    while shift < 70:
-        byte = data[position]
-        position += 1
-        number |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return number, position
-        shift += 7
-    raise IndexError("a number of more than 64 bits")
 
 
 def bytes_field(tag: bytes, content: bytes) -> bytes:

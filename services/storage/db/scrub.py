@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Final
 
 from quorate.storage.db import schema
-from quorate.storage.db.records import MOD_TAG, frame_bytes, read_varint
+from quorate.storage.db.records import MOD_TAG, frame_bytes
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
+from quorate.wire.varints import read_varint
 
 ROWS_AT_ONCE: Final = 128
 PAUSE_S: Final = 0.002

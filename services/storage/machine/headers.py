@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.storage.db.records import MOD_TAG, integer_field, varint
+from quorate.storage.db.records import MOD_TAG, integer_field
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
 from quorate.wire.messages import RESULT, pack_result
+from quorate.wire.varints import varint
 
 REVISION_TAG: Final = MOD_TAG  # field 3 in both ResponseHeader and KeyValue, so the same bytes serve both
 CLUSTER_ID_TAG, MEMBER_ID_TAG, TERM_TAG = b"\x08", b"\x10", b"\x20"  # in ResponseHeader

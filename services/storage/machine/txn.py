@@ -21,7 +21,6 @@ from quorate.storage.db.records import (
     key_value_of,
     message_field,
     parsed,
-    read_varint,
     value_field_of,
 )
 from quorate.storage.machine.headers import EMPTY_HEADER, nested
@@ -32,6 +31,7 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import MAIN_SHIFT, SUBS_MAX
 from quorate.wire.ranges import OPEN_END
+from quorate.wire.varints import read_varint
 
 Compare = rpc_pb2.Compare
 SUCCEEDED_FIELD: Final = b"\x10\x01"

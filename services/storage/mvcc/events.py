@@ -16,10 +16,11 @@ from typing import Final
 
 from quorate.storage.db import schema
 from quorate.storage.db.database import Row, checked, read_blobs, replaced
-from quorate.storage.db.records import frame_bytes, key_value_of, varint
+from quorate.storage.db.records import frame_bytes, key_value_of
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire.messages import EVENT, EVENTS, MAIN_SHIFT
 from quorate.wire.ranges import OPEN_END
+from quorate.wire.varints import varint
 from quorate.wire.watching import HistoryRead, pack_history, pack_history_compacted
 
 WALKED_KEYS_MAX: Final = 16  # an interval with more keys is scanned

@@ -19,22 +19,14 @@ from typing import Final, cast
 
 from quorate.storage.db import schema
 from quorate.storage.db.database import ROW_BYTES, Database, DiskFull, Row, replaced
-from quorate.storage.db.records import (
-    BLOB_TAG,
-    CREATE_TAG,
-    MOD_TAG,
-    VERSION_TAG,
-    Facts,
-    facts_of,
-    tombstone_blob,
-    varint,
-)
+from quorate.storage.db.records import BLOB_TAG, CREATE_TAG, MOD_TAG, VERSION_TAG, Facts, facts_of, tombstone_blob
 from quorate.storage.mvcc.index import KeyIndex
 from quorate.storage.mvcc.moments import Moments
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import MAIN_SHIFT
 from quorate.wire.ranges import OPEN_END
+from quorate.wire.varints import varint
 
 RECENT_BYTES_MAX: Final = 24 * 1024 * 1024  # of KeyValues kept in memory, so that hot keys are never read from the file
 RECENT_BYTES_EACH: Final = 150  # memory for each kept KeyValue besides its bytes
