@@ -14,15 +14,14 @@ import time
 import traceback
 from collections import Counter
 from collections.abc import Iterable
-from types import FrameType
 from typing import Final
 
 from fastapi import APIRouter, Query
 from fastapi.responses import PlainTextResponse, Response
 
+from quorate.node.process.profiler import INTERVAL_S, Place, Stack, samples, stack_of
 from quorate.wire.varints import varint
 
-INTERVAL_S: Final = 0.01
 DURATION_DEFAULT_S: Final = 30.0
 DURATION_MAX_S: Final = 300.0
 INDEX: Final = """/debug/pprof/
@@ -31,9 +30,6 @@ profile?seconds=30  stacks of this api worker, for `go tool pprof`
 goroutine           stacks of its threads now, as text
 cmdline             its command line
 """
-
-Place = tuple[str, str, int]  # function, file, line
-Stack = tuple[Place, ...]  # innermost frame first
 
 
 def router() -> APIRouter:
@@ -73,24 +69,9 @@ def stacks_text() -> str:
 
 def record(seconds: float) -> bytes:
     """Profile the other threads for this many seconds. Blocks."""
-    seen: Counter[Stack] = Counter()
-    own = threading.get_ident()
     began_ns = time.time_ns()
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        seen.update(stack_of(frame) for number, frame in sys._current_frames().items() if number != own)
-        time.sleep(INTERVAL_S)
+    seen = Counter(stack_of(frame) for frames in samples(seconds) for frame in frames.values())
     return gzip.compress(pack(seen, began_ns, int(seconds * 1e9)))
-
-
-def stack_of(frame: FrameType | None) -> Stack:
-    """The current stack of a thread."""
-    places = []
-    while frame is not None:
-        code = frame.f_code
-        places.append((code.co_qualname, code.co_filename, frame.f_lineno))
-        frame = frame.f_back
-    return tuple(places)
 
 
 # --- profile.proto of pprof: field numbers are facts of the format ---

@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 from collections import Counter
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -26,6 +27,9 @@ REQUEST_S: Final = 5.0  # for receiving a request and for sending the answer
 STACK_BYTES: Final = 256 * 1024  # of the thread: the default is 8 MiB, which --memory-mlock would lock
 PLACES_MAX: Final = 200  # frames of a stack
 _PAGE_BYTES: Final = resource.getpagesize()
+
+Place = tuple[str, str, int]  # function, file, line
+Stack = tuple[Place, ...]  # innermost frame first
 
 
 def socket_path(run_path: Path, service: str, worker: int = 0) -> Path:
@@ -71,24 +75,29 @@ def _load() -> bytes:
     return json.dumps(facts).encode()
 
 
+def samples(seconds: float) -> Iterator[Mapping[int, FrameType]]:
+    """The innermost frames of the other threads by their idents, a hundred times a second. Blocks."""
+    own = threading.get_ident()
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        yield {number: frame for number, frame in sys._current_frames().items() if number != own}
+        time.sleep(INTERVAL_S)
+
+
 def record(seconds: float) -> Counter[tuple[str, ...]]:
     """Microseconds of processor time by stack, the outermost function first. Blocks."""
     spent: Counter[tuple[str, ...]] = Counter()
-    own = threading.get_ident()
     before: dict[int, int] = {}
-    deadline = time.monotonic() + min(seconds, SECONDS_MAX)
-    while time.monotonic() < deadline:
-        threads = {thread.ident: thread for thread in threading.enumerate()}
-        for number, frame in sys._current_frames().items():
-            thread = threads.get(number)
-            if number == own or thread is None or thread.native_id is None:
+    for frames in samples(min(seconds, SECONDS_MAX)):
+        for thread in threading.enumerate():
+            if thread.ident not in frames or thread.native_id is None:
                 continue
             now = _thread_ns(thread.native_id)
-            used = now - before.get(number, now)
-            before[number] = now
+            used = now - before.get(thread.ident, now)
+            before[thread.ident] = now
             if used > 0:
-                spent[(thread.name, *stack_of(frame))] += used // 1000
-        time.sleep(INTERVAL_S)
+                places = reversed(stack_of(frames[thread.ident])[:PLACES_MAX])
+                spent[(thread.name, *(f"{_module(file)}:{function}" for function, file, _ in places))] += used // 1000
     return spent
 
 
@@ -101,14 +110,14 @@ def _thread_ns(native_id: int) -> int:
         return 0
 
 
-def stack_of(frame: FrameType | None) -> list[str]:
-    """The functions on a thread's stack, the outermost first."""
-    places: list[str] = []
-    while frame is not None and len(places) < PLACES_MAX:
+def stack_of(frame: FrameType | None) -> Stack:
+    """The current stack of a thread."""
+    places = []
+    while frame is not None:
         code = frame.f_code
-        places.append(f"{_module(code.co_filename)}:{code.co_qualname}")
+        places.append((code.co_qualname, code.co_filename, frame.f_lineno))
         frame = frame.f_back
-    return places[::-1]
+    return tuple(places)
 
 
 def _module(file_name: str) -> str:
