@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, Protocol
 
 from quorate.api.calls import faults
 from quorate.api.calls.counters import REQUESTS, Requests, Tally
-from quorate.api.calls.identities import Callers, user_of
+from quorate.api.calls.identities import Callers, is_text, user_of
 from quorate.api.calls.limiter import OVER_LIMIT, PROBES, Allowance, Limiter
 from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata, StreamDone, watchers_of
 from quorate.api.calls.ring import Ring
@@ -27,11 +27,6 @@ from quorate.wire.messages import Role
 
 REQUEST_OVERHEAD_BYTES: Final = 18  # overhead of etcd's log entry for a request of the largest size
 LEADER_CHECKS: Final = 3  # election timeouts without a leader until a stream that requires one ends
-
-
-def _is_text(value: str) -> bool:
-    """Whether the octets of the header were UTF-8. Other octets are represented as surrogates."""
-    return value.isascii() or not any("\ud800" <= letter <= "\udfff" for letter in value)
 
 
 class Context:
@@ -64,8 +59,8 @@ class Context:
         self.common_name = common_name  # of the verified client certificate, where --client-cert-auth is on
         self.wants_leader = metadata.get("hasleader") == "true"
         version = metadata.get("client-api-version", "")
-        self.is_plain = not self.wants_leader and _is_text(version)
-        self.requests = REQUESTS.of(version if _is_text(version) else "")
+        self.is_plain = not self.wants_leader and is_text(version)
+        self.requests = REQUESTS.of(version if is_text(version) else "")
         token = metadata.get("token")
         self.token = token if token is not None else metadata.get("authorization")
         self.names_caller = self.token is not None or bool(common_name or self.certified)
@@ -354,7 +349,7 @@ class Calls:
         """Make etcd's checks before the request is parsed, in etcd's order."""
         if self._ring.is_learner and not serves_learner:
             raise CallFailed(errors.NOT_SUPPORTED_FOR_LEARNER)
-        if not _is_text(context.metadata.get("client-api-version", "")):
+        if not is_text(context.metadata.get("client-api-version", "")):
             raise CallFailed(errors.INVALID_CLIENT_API_VERSION)
         if context.wants_leader and not self._ring.has_leader:
             raise CallFailed(errors.NO_LEADER)

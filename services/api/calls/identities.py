@@ -122,7 +122,7 @@ class Callers:
         elif waiting is not None:
             self._waiting += 1
             waiting.append((claim, then))
-        elif len(token) > TOKEN_BYTES_MAX or not _is_encodable(token):
+        elif len(token) > TOKEN_BYTES_MAX or not is_text(token):
             then(errors.INVALID_AUTH_TOKEN)
         else:
             self._waiting += 1
@@ -215,5 +215,6 @@ def _has_simple_form(token: str) -> bool:
     return letters.isalpha() and index.isdecimal() and len(token) < 64
 
 
-def _is_encodable(token: str) -> bool:
-    return not any("\ud800" <= letter <= "\udfff" for letter in token)
+def is_text(value: str) -> bool:
+    """Whether the octets of the header were UTF-8. Other octets are represented as surrogates."""
+    return value.isascii() or not any("\ud800" <= letter <= "\udfff" for letter in value)

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import re
 import statistics
 import time
 from dataclasses import dataclass, field
@@ -16,6 +15,7 @@ from quorate.ctl.failures import BAD_FEATURE, ERROR, INVALID_INPUT, Failure
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
+from quorate.doctor import samples
 from quorate.node.check import open_directly
 from quorate.proto import rpc_pb2 as rpc
 
@@ -28,7 +28,6 @@ ENOUGH: Final = 0.9
 PERF_LOADS: Final = {"s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)}
 SCALE_LOADS: Final = {"s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000)}
 NAMES: Final = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
-MEMORY: Final = re.compile(rb"^process_resident_memory_bytes (\S+)", re.MULTILINE)
 
 
 check: Final = Group("check", help="Check properties of a cluster.")
@@ -193,7 +192,6 @@ def _memory_bytes(endpoint: str) -> float:
     address = endpoint if "://" in endpoint else f"http://{endpoint}"
     try:
         with open_directly(f"{address}/metrics", 5) as answer:
-            found = MEMORY.search(answer.read())
+            return samples.read([answer.read().decode(errors="replace")]).get("process_resident_memory_bytes", 0.0)
     except OSError:
         return 0.0
-    return float(found[1]) if found else 0.0

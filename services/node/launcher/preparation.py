@@ -115,20 +115,14 @@ def _check_access(directory: Path, flag: str) -> None:
 
 def check_ports(config: Config) -> None:
     """Check that all ports are free, before the four services are started."""
-    for flag, urls in (
-        ("--listen-client-urls", config.listen_client_urls),
-        ("--listen-peer-urls", config.listen_peer_urls),
-        ("--listen-client-http-urls", config.listen_client_http_urls),
-        ("--listen-metrics-urls", config.listen_metrics_urls),
-    ):
-        for url in urls:
-            if url.startswith("unix"):
-                continue
-            try:
-                for one in listen_sockets.bind(flags.host_of(url), flags.port_of(url)):
-                    one.close()
-            except OSError as error:
-                raise OperatorError(f"cannot listen on {url} ({flag}): {_reason(error)}") from None
+    for flag, url in config.listen_urls:
+        if url.startswith("unix"):
+            continue
+        try:
+            for one in listen_sockets.bind(flags.host_of(url), flags.port_of(url)):
+                one.close()
+        except OSError as error:
+            raise OperatorError(f"cannot listen on {url} ({flag}): {_reason(error)}") from None
 
 
 def check_extras(config: Config) -> None:

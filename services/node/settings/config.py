@@ -317,6 +317,17 @@ class Config(Quorate, Compatibility, Unsafe, Monitoring, Logging, Compaction, Au
         object.__setattr__(self, "run_dir", str(Path(self.run_dir or default_run_dir(data_dir)).absolute()))
 
     @property
+    def listen_urls(self) -> list[tuple[str, str]]:
+        """Each URL on which the node listens, after the flag that names it."""
+        by_flag = {
+            "--listen-client-urls": self.listen_client_urls,
+            "--listen-peer-urls": self.listen_peer_urls,
+            "--listen-client-http-urls": self.listen_client_http_urls,
+            "--listen-metrics-urls": self.listen_metrics_urls,
+        }
+        return [(flag, url) for flag, urls in by_flag.items() for url in urls]
+
+    @property
     def member_path(self) -> Path:
         return Path(self.data_dir) / "member"
 

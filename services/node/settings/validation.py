@@ -173,18 +173,12 @@ def _binding(config: Config) -> None:
 def _one_listener_a_port(config: Config) -> None:
     """Check that no two flags listen on one port. The second would report it as used by another program."""
     taken: list[tuple[str, str]] = []
-    for name, urls in (
-        ("--listen-client-urls", config.listen_client_urls),
-        ("--listen-peer-urls", config.listen_peer_urls),
-        ("--listen-client-http-urls", config.listen_client_http_urls),
-        ("--listen-metrics-urls", config.listen_metrics_urls),
-    ):
-        for url in urls:
-            for other, flag in taken:
-                is_shared = flag == name and "client" in name and flags.are_twins(url, other)
-                if not is_shared and (covers(other, url) or covers(url, other)):
-                    raise Invalid(f"cannot listen on {url} ({name}): {other} ({flag}) has the same port")
-            taken.append((url, name))
+    for name, url in config.listen_urls:
+        for other, flag in taken:
+            is_shared = flag == name and "client" in name and flags.are_twins(url, other)
+            if not is_shared and (covers(other, url) or covers(url, other)):
+                raise Invalid(f"cannot listen on {url} ({name}): {other} ({flag}) has the same port")
+        taken.append((url, name))
 
 
 def covers(wide: str, url: str) -> bool:
