@@ -373,12 +373,3 @@ async def until_ready(cluster: ChaosCluster, node: Member, within_s: float = REA
         else:
             return True
     return False
-
-
-def signal_all(node: Node, number: int) -> list[int]:
-    """Send a signal to all processes of a node."""
-    pids = marked(node.mark)
-    for pid in pids:
-        with suppress(ProcessLookupError):
-            os.kill(pid, number)
-    return pids

@@ -53,7 +53,6 @@ def check(
             if len(found) >= VIOLATIONS_MAX:
                 return found
     return found
-    return found
 
 
 def _check_log(log: Sequence[Change]) -> Iterable[str]:

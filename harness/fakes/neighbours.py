@@ -36,8 +36,6 @@ from quorate.wire.messages import (
 )
 from quorate.wire.sockets import Address, Channel, Endpoint, Message
 
-DEADLINE_S = 20.0
-
 
 @dataclass
 class Applied:

@@ -1,7 +1,5 @@
 """Hostile HTTP/2 clients: raw bytes, written by hand."""
 
-import socket
-import struct
 from collections.abc import Iterator
 from typing import Final
 
@@ -73,75 +71,3 @@ def flood(name: str) -> Iterator[bytes]:
                 yield frames.frame(frames.CONTINUATION, 0, 1, field[:16_000])
         case _:
             raise AssertionError(name)
-
-
-class Pouring:
-    """A connection with one stream that sends messages as fast as the server's flow-control windows allow."""
-
-    STREAM: Final = 1
-
-    def __init__(self, host: str, port: int, path: bytes, timeout_s: float) -> None:
-        self._socket = socket.create_connection((host, port), timeout_s)
-        self._rest = b""
-        self._credit = {0: frames.WINDOW_DEFAULT, self.STREAM: 0}
-        self.is_over = False  # the server has ended the stream or the connection
-        self.answer_bytes = 0
-        start = frames.frame(frames.HEADERS, 4, self.STREAM, call_head(path))
-        self._socket.sendall(frames.PREFACE + frames.settings({}) + start)
-        while not self._credit[self.STREAM]:
-            self._receive()
-
-    def pour(self, messages: bytes) -> None:
-        """Send framed messages, at most 16 KiB at once. Does nothing after the end of the stream."""
-        while min(self._credit.values()) < len(messages) and not self.is_over:
-            self._receive()
-        if not self.is_over:
-            for stream_id in self._credit:
-                self._credit[stream_id] -= len(messages)
-            try:
-                self._socket.sendall(frames.frame(frames.DATA, 0, self.STREAM, messages))
-            except OSError:
-                self.is_over = True
-
-    def drain(self) -> None:
-        """Read until the server ends the stream."""
-        while not self.is_over:
-            self._receive()
-
-    def close(self) -> None:
-        self._socket.close()
-
-    def _receive(self) -> None:
-        try:
-            data = self._socket.recv(1 << 18)
-        except ConnectionError:
-            data = b""
-        if not data:
-            self.is_over = True
-            return
-        data = self._rest + data
-        position, taken = 0, 0
-        while len(data) - position >= 9:
-            word, flags, stream_id = frames.frame_header.unpack_from(data, position)
-            stop = position + 9 + (word >> 8)
-            if stop > len(data):
-                break
-            taken += self._take(word & 0xFF, flags, stream_id, data[position + 9 : stop])
-            position = stop
-        self._rest = data[position:]
-        if taken and not self.is_over:
-            self._socket.sendall(frames.window_update(0, taken) + frames.window_update(self.STREAM, taken))
-
-    def _take(self, kind: int, flags: int, stream_id: int, payload: bytes) -> int:
-        """Number of bytes in the frame that the server's window has to give back."""
-        if kind == frames.WINDOW_UPDATE:
-            self._credit[stream_id] += struct.unpack(">I", payload)[0]
-        elif kind == frames.SETTINGS and not flags & frames.ACK:
-            settings = dict(frames.setting_pairs(payload))
-            self._credit[self.STREAM] += settings[frames.INITIAL_WINDOW_SIZE]
-        elif kind in (frames.GOAWAY, frames.RST_STREAM) or (kind == frames.HEADERS and flags & frames.END_STREAM):
-            self.is_over = True
-        elif kind == frames.DATA:
-            self.answer_bytes += len(payload)
-            return len(payload)
-        return 0

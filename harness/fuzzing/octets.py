@@ -63,3 +63,13 @@ def odd(octets: Octets, value: object) -> object:
             return [odd(octets, inner) for inner in value]
         case _:
             return value
+
+
+def patched(good: bytes, octets: Octets) -> bytes:
+    """A file in which some bytes are overwritten."""
+    content = bytearray(good)
+    while not octets.is_empty:
+        at = octets.number(3) % len(content)
+        patch = octets.some()
+        content[at : at + len(patch)] = patch
+    return bytes(content)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -43,3 +44,14 @@ def world() -> Iterator[None]:
     finally:
         shutil.rmtree(directory())
         directory.cache_clear()
+
+
+@contextmanager
+def silent_world() -> Iterator[None]:
+    """The same with our logging switched off."""
+    logging.disable()
+    try:
+        with world():
+            yield
+    finally:
+        logging.disable(logging.NOTSET)

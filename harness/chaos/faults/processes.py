@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import random
 import signal
 from collections.abc import Iterator
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from functools import partial
 
 from harness.chaos.cluster import ChaosCluster, Member, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, several, victim
 from harness.nodes.cluster import SERVICES, Service, service_pids
 from quorate.testing import members
+from quorate.testing.members import send_signal
 
 KILLS_MAX = 3  # of one service in a row: it may still be starting
 RESTARTED_WITHIN_S = 40.0  # a node restarts a paused service after about 16 s; faults this long occur alone
@@ -28,19 +28,13 @@ def unexplained_kills(node: Member) -> Iterator[str]:
             yield line
 
 
-def _signal(pids: list[int], number: int) -> None:
-    for pid in pids:
-        with suppress(ProcessLookupError):
-            os.kill(pid, number)
-
-
 async def kill_service(service: Service, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     node = await victim(cluster, dice)
     with node.in_trouble("kill"):
         for _ in range(dice.randrange(KILLS_MAX) + 1):
             pids = service_pids(node, service)
             cluster.note(f"kill {service} of {node.name} {pids}")
-            _signal(pids, signal.SIGKILL)
+            send_signal(pids, signal.SIGKILL)
             await asyncio.sleep(min(seconds, 1.5))
 
 
@@ -56,12 +50,12 @@ async def pause_service(service: Service, cluster: ChaosCluster, dice: random.Ra
 async def _pause(cluster: ChaosCluster, node: Member, pids: list[int], what: str, seconds: float) -> None:
     cluster.note(f"pause {what} of {node.name}")
     with node.in_trouble("pause"):
-        _signal(pids, signal.SIGSTOP)
+        send_signal(pids, signal.SIGSTOP)
         try:
             await asyncio.sleep(seconds)
         finally:
             alive = set(members.marked(node.mark))
-            _signal([pid for pid in pids if pid in alive], signal.SIGCONT)
+            send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
             cluster.note(f"continue {what} of {node.name}")
 
 
@@ -79,12 +73,12 @@ async def stutter(cluster: ChaosCluster, dice: random.Random, seconds: float) ->
     with node.in_trouble("stutter"):
         while asyncio.get_running_loop().time() < ends:
             pids = service_pids(node, service)
-            _signal(pids, signal.SIGSTOP)
+            send_signal(pids, signal.SIGSTOP)
             try:
                 await asyncio.sleep(dice.uniform(0.05, 0.4))
             finally:
                 alive = set(members.marked(node.mark))
-                _signal([pid for pid in pids if pid in alive], signal.SIGCONT)
+                send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
             await asyncio.sleep(dice.uniform(0.01, 0.2))
 
 

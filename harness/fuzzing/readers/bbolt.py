@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from harness.fuzzing.octets import Octets
+from harness.fuzzing.octets import Octets, patched
 from harness.fuzzing.scratch import directory
 from harness.fuzzing.scratch import world as world
 from quorate.storage.backup import etcd_reader
@@ -48,7 +48,7 @@ def run(data: bytes) -> bool:
         case 0:
             path.write_bytes(octets.rest())
         case 1:
-            path.write_bytes(_patched(octets))
+            path.write_bytes(patched(_snapshot(), octets))
         case _:
             path.write_bytes(_made(octets))
     target = directory() / "converted"
@@ -75,16 +75,6 @@ def _contents(path: Path, _: Path) -> None:
 
 def _convert(path: Path, target: Path) -> None:
     etcd_reader.convert(path, target)
-
-
-def _patched(octets: Octets) -> bytes:
-    """etcd's file with some bytes changed."""
-    content = bytearray(_snapshot())
-    while not octets.is_empty:
-        at = octets.number(3) % len(content)
-        patch = octets.some()
-        content[at : at + len(patch)] = patch
-    return bytes(content)
 
 
 def _made(octets: Octets) -> bytes:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import logging
 import shutil
 import sqlite3
 from collections.abc import Callable, Iterator
@@ -16,7 +15,7 @@ from unittest import mock
 import click
 
 from harness.fuzzing import scratch
-from harness.fuzzing.octets import Octets
+from harness.fuzzing.octets import Octets, patched
 from quorate.backup.restore.directory import RestoreOptions, restore
 from quorate.consensus.start import new_cluster as new_log
 from quorate.ctl.files import backup
@@ -82,12 +81,10 @@ def _good() -> bytes:
 @contextmanager
 def world() -> Iterator[None]:
     """A directory for files, without log lines, output of commands, and new Raft logs of restored members."""
-    logging.disable()
     try:
-        with scratch.world(), redirect_stderr(StringIO()), mock.patch.object(new_log, "write_log"):
+        with scratch.silent_world(), redirect_stderr(StringIO()), mock.patch.object(new_log, "write_log"):
             yield
     finally:
-        logging.disable(logging.NOTSET)
         _good.cache_clear()
 
 
@@ -114,7 +111,7 @@ def run(data: bytes) -> bool:
         case 0:
             path.write_bytes(octets.rest())
         case 1:
-            path.write_bytes(_patched(good, octets))
+            path.write_bytes(patched(good, octets))
         case 2:
             _with_odd_rows(path, octets)
         case _:
@@ -202,15 +199,6 @@ def _work(path: Path) -> None:
         state.commit()
     finally:
         state.close()
-
-
-def _patched(good: bytes, octets: Octets) -> bytes:
-    content = bytearray(good)
-    while not octets.is_empty:
-        at = octets.number(3) % len(content)
-        patch = octets.some()
-        content[at : at + len(patch)] = patch
-    return bytes(content)
 
 
 def _described(path: Path, statements: str) -> bool:

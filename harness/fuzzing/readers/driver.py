@@ -8,12 +8,10 @@ The exception is a leader that refers to entries behind the end of the log. Then
 from __future__ import annotations
 
 import json
-import logging
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -262,15 +260,7 @@ class World:
         assert again.conf == membership.conf
 
 
-@contextmanager
-def world() -> Iterator[None]:
-    """A directory for the log, with our logging switched off."""
-    logging.disable()
-    try:
-        with scratch.world():
-            yield
-    finally:
-        logging.disable(logging.NOTSET)
+world = scratch.silent_world
 
 
 def seeds() -> list[bytes]:

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 import google_crc32c
 
 from harness.fuzzing import scratch
@@ -30,16 +26,7 @@ HEADER = SegmentHeader(NONCE, 0xC1, 2, 1, Base(0, 0, 0), 0)
 RAW, SEALED, DIRECTORY = range(3)
 SEGMENT_BYTES = 16 * 1024
 
-
-@contextmanager
-def world() -> Iterator[None]:
-    """A temporary directory, with our logging switched off."""
-    logging.disable()
-    try:
-        with scratch.world():
-            yield
-    finally:
-        logging.disable(logging.NOTSET)
+world = scratch.silent_world
 
 
 def _batches() -> bytes:

@@ -23,7 +23,6 @@ from quorate.node.settings.config import Config
 from quorate.node.srv import NoRecords
 
 DOMAIN: Final = "example.com"
-ANSWER_AT: Final = 12
 SRV, CNAME, A, ANY, OPT = 33, 5, 1, 255, 41
 HOSTS: Final = (
     b"\x02m1\x07example\x03com\0", b"\x02m2\0", b"\0", b"\xc0\x0c", b"\xc0\xff", b"\xff\xff", b"\x0ba=http://b:\0",
