@@ -89,14 +89,16 @@ def record(seconds: float) -> Counter[tuple[str, ...]]:
     spent: Counter[tuple[str, ...]] = Counter()
     before: dict[int, int] = {}
     for frames in samples(min(seconds, SECONDS_MAX)):
-        for thread in threading.enumerate():
-            if thread.ident not in frames or thread.native_id is None:
+        threads = {thread.ident: thread for thread in threading.enumerate()}
+        for number, frame in frames.items():
+            thread = threads.get(number)
+            if thread is None or thread.native_id is None:
                 continue
             now = _thread_ns(thread.native_id)
-            used = now - before.get(thread.ident, now)
-            before[thread.ident] = now
+            used = now - before.get(number, now)
+            before[number] = now
             if used > 0:
-                places = reversed(stack_of(frames[thread.ident])[:PLACES_MAX])
+                places = reversed(stack_of(frame)[:PLACES_MAX])
                 spent[(thread.name, *(f"{_module(file)}:{function}" for function, file, _ in places))] += used // 1000
     return spent
 
