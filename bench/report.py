@@ -10,7 +10,7 @@ from typing import Final
 
 from bench.cases.basic import Case, Figures, Goal
 
-UNITS: Final = {"throughput": "/s", "ms": " ms", "mib": " MiB", "s": " s", "bytes": " B", "per": "/s"}
+UNITS: Final = {"throughput": "/s", "ms": " ms", "mib": " MiB", "s": " s", "bytes": " B"}
 WORDS: Final = {
     "throughput": "calls",
     "p50_ms": "median latency",

@@ -53,7 +53,7 @@ def run(data: bytes) -> bool:
             path.write_bytes(_made(octets))
     target = directory() / "converted"
     count = 0
-    for read in (_walk, _contents, _convert):
+    for read in (_walk, _contents, etcd_reader.convert):
         target.unlink(missing_ok=True)
         with suppress(BboltError):
             read(path, target)
@@ -71,10 +71,6 @@ def _walk(path: Path, _: Path) -> None:
 def _contents(path: Path, _: Path) -> None:
     found = etcd_reader.contents(path)
     etcd_reader.hash_kv(path, found.revision, 1)
-
-
-def _convert(path: Path, target: Path) -> None:
-    etcd_reader.convert(path, target)
 
 
 def _made(octets: Octets) -> bytes:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from quorate.client.methods import WATCH_PATH
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.grpc.feeds import KEPT_BYTES_MAX, Feed, Reader, Watcher
+from quorate.proxy.grpc.feeds import KEPT_BYTES_MAX, Feed, Watcher
 from quorate.proxy.grpc.upstream import Headers, Upstream
 from quorate.wire.errors import CallFailed, Code
 
@@ -17,16 +17,6 @@ INVALID_WATCH_ID: Final = -1
 ENDED: Final = "the member ended the watch stream"
 
 Opened = asyncio.Future[rpc.WatchResponse]
-
-
-class Client(Reader, Protocol):
-    """The client of some watchers, as a source needs it."""
-
-    def reached(self, source: Source, response: rpc.WatchResponse) -> None:
-        """The watchers on this source have received all events up to the response's revision."""
-
-    def end(self, failure: CallFailed) -> None:
-        """The source has failed. The client's stream ends."""
 
 
 class Source:

@@ -20,7 +20,6 @@ from quorate.wire.v2 import V2Error
 
 log = logs.named("v2")
 
-ROOT: Final = "/v2"
 KEYS: Final = "/v2/keys"
 UNESCAPED: Final = "/$&+,:;=@~"  # in paths, by Go
 WITH_BODY: Final = ("POST", "PUT")
