@@ -88,8 +88,9 @@ def list_key(number: int) -> bytes:
 
 
 def put_all(node: servers.Node, keys: Sequence[bytes], value: bytes) -> None:
-    """Put keys of one length, many in each transaction."""
-    step = max(1, min(PUTS_PER_TXN, TXN_BYTES // (len(keys[0]) + len(value))))
+    """Put keys, many in each transaction."""
+    put_bytes = max(map(len, keys), default=1) + len(value)
+    step = max(1, min(PUTS_PER_TXN, TXN_BYTES // put_bytes))
     txns = (messages.txn_puts(keys[first : first + step], value) for first in range(0, len(keys), step))
     for _ in engine.pipeline(HOST, node.client_port, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
         pass
