@@ -140,15 +140,13 @@ class Node(Member):
         self.directory = directory
         self.flags: tuple[str, ...] = ()
         self.context: ssl.SSLContext | None = None  # for its clients, if the port has TLS
-        self.niceness = 0  # nice value of its processes
 
     def start(self) -> None:
         """Start the program. `wait_ready` waits until it serves."""
         # An installed package has its bytecode. Compiling at each start would cost seconds, and megabytes of memory.
         environment = {**os.environ, **self.product.environment, "PYTHONPYCACHEPREFIX": str(BYTECODE)}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
-        nice = ("nice", "-n", str(self.niceness)) if self.niceness else ()
-        self.launch([*nice, *self.product.command, *self.flags], environment)
+        self.launch([*self.product.command, *self.flags], environment)
 
     def wait_ready(self, within_s: float = READY_WITHIN_S) -> None:
         """Return after the first successful put (of the key `ready`)."""

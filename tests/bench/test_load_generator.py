@@ -6,6 +6,7 @@ import pytest
 
 from bench.cases.basic import put_all
 from bench.generator import engine, http2, messages
+from harness.deadlines import wait_until
 from harness.nodes import servers
 from quorate.testing.ports import HOST
 
@@ -17,8 +18,11 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[servers.Node]:
 
 
 def puts(node: servers.Node, *options: str) -> dict[str, float]:
-    times = ("--seconds", "0.5", "--warmup", "0")
-    return servers.load(["-m", "bench.generator.unary", "put", "--endpoints", node.endpoint, *times, *options])
+    """The figures of the first half second in which the node answers."""
+    command = ["-m", "bench.generator.unary", "put", "--endpoints", node.endpoint, "--seconds=0.5", "--warmup=0"]
+    figures = {}
+    wait_until(lambda: figures.update(servers.load([*command, *options])) or figures["throughput"], "a put is answered")
+    return figures
 
 
 @pytest.mark.slow
