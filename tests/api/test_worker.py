@@ -130,16 +130,13 @@ async def put_alone(w: Worker, value: bytes) -> errors.EtcdError | None:
     return answers[0][0]
 
 
-def test_long_waiting_requests_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
-    async def scenario() -> None:
-        async with worker(election_timeout_s=0.05, request_timeout_s=0.4, slow_s=0.05) as w:
-            w.fake.is_silent = True
-            answers: list[tuple[int, str, bytes]] = []
-            for _ in range(3):
-                w.ring.add(w.ring.writes, Op.PUT, b"secret", lambda *end: answers.append(end))
-            await until(lambda: len(answers) == 3)
-
-    run(scenario)
+async def test_long_waiting_requests_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    async with worker(election_timeout_s=0.05, request_timeout_s=0.4, slow_s=0.05) as w:
+        w.fake.is_silent = True
+        answers: list[tuple[int, str, bytes]] = []
+        for _ in range(3):
+            w.ring.add(w.ring.writes, Op.PUT, b"secret", lambda *end: answers.append(end))
+        await until(lambda: len(answers) == 3)
     (told,) = [record for record in caplog.records if record.message == "request stats"]
     fields = cast(Any, told).fields
     assert ("PROPOSE", 3) == (fields["response type"], fields["requests"])
@@ -302,30 +299,23 @@ async def test_health_check_knows_the_empty_name_only() -> None:
         assert await failure(unary(channel, method, request)) == (5, "unknown service")
 
 
-def test_http11_on_the_same_port_reaches_the_application() -> None:
-    async def scenario() -> bytes:
-        async with worker() as w:
-            host, port = w.address.split(":")
-            reader, writer = await asyncio.open_connection(host, int(port))
-            for piece in (b"G", b"ET / HTTP/1.1\r\n", b"Host: x\r\nConnection: close\r\n\r\n"):
-                writer.write(piece)
-                await writer.drain()
-            answer = await reader.read()
-            writer.close()
-            return answer
-
-    answer = run(scenario)
+async def test_http11_on_the_same_port_reaches_the_application() -> None:
+    async with worker() as w:
+        host, port = w.address.split(":")
+        reader, writer = await asyncio.open_connection(host, int(port))
+        for piece in (b"G", b"ET / HTTP/1.1\r\n", b"Host: x\r\nConnection: close\r\n\r\n"):
+            writer.write(piece)
+            await writer.drain()
+        answer = await reader.read()
+        writer.close()
     assert answer.startswith(b"HTTP/1.1 200 OK\r\n")
     assert answer.endswith(b"hello")
 
 
-def test_a_unix_socket_works_and_replaces_an_abandoned_one(tmp_path: Path) -> None:
-    async def scenario(url: str) -> None:
-        async with worker(url=url) as w, grpc.aio.insecure_channel(f"unix:{w.address}") as channel:
-            assert (await put(channel, b"a", b"")).header.revision == 2
-
+async def test_a_unix_socket_works_and_replaces_an_abandoned_one(tmp_path: Path) -> None:
     path = tmp_path / "s"
-    run(lambda: scenario(f"unix://{path}"))
+    async with worker(url=f"unix://{path}") as w, grpc.aio.insecure_channel(f"unix:{w.address}") as channel:
+        assert (await put(channel, b"a", b"")).header.revision == 2
     assert not path.exists()
 
 

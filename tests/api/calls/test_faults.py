@@ -19,7 +19,7 @@ from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
 from quorate.wire.messages import Kind, Op, Part
-from tests.api.worker import TIMEOUT_S, Worker, failure, get, put, run, unary, worker
+from tests.api.worker import TIMEOUT_S, Worker, failure, get, put, unary, worker
 
 FAULT = errors.INTERNAL_FAULT
 DETAIL = "nobody thought of this"
@@ -67,35 +67,28 @@ PLACES: dict[str, tuple[object, str, Any, Callable[[grpc.aio.Channel], Awaitable
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_a_bug_fails_one_call_and_is_logged(
+async def test_a_bug_fails_one_call_and_is_logged(
     place: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-
-    async def scenario() -> None:
-        target, name, substitute, call = PLACES[place]
-        async with worker() as door, door.channel() as channel:
-            await put(channel, b"before", b"v")
-            with monkeypatch.context() as broken:
-                broken.setattr(target, name, substitute)
-                assert await failure(call(channel)) == (FAULT.code, FAULT.text)
-            await put(channel, b"after", b"v")
-            assert (await get(channel, b"before")).kvs
-
-    run(scenario)
+    target, name, substitute, call = PLACES[place]
+    async with worker() as door, door.channel() as channel:
+        await put(channel, b"before", b"v")
+        with monkeypatch.context() as broken:
+            broken.setattr(target, name, substitute)
+            assert await failure(call(channel)) == (FAULT.code, FAULT.text)
+        await put(channel, b"after", b"v")
+        assert (await get(channel, b"before")).kvs
     (trace,) = told(caplog)
     assert DETAIL in trace
 
 
-def test_a_stream_that_cannot_be_opened_is_ended(caplog: pytest.LogCaptureFixture) -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            method = "/grpc.health.v1.Health/Watch"
-            door.calls.streams[method] = StreamRoute(breaks)
-            assert await failure(streamed(channel, method, rpc_pb2.SnapshotRequest())) == (FAULT.code, FAULT.text)
-            await put(channel, b"after", b"v")
-
-    run(scenario)
+async def test_a_stream_that_cannot_be_opened_is_ended(caplog: pytest.LogCaptureFixture) -> None:
+    async with worker() as door, door.channel() as channel:
+        method = "/grpc.health.v1.Health/Watch"
+        door.calls.streams[method] = StreamRoute(breaks)
+        assert await failure(streamed(channel, method, rpc_pb2.SnapshotRequest())) == (FAULT.code, FAULT.text)
+        await put(channel, b"after", b"v")
     assert len(told(caplog)) == 1
 
 
@@ -104,36 +97,30 @@ def asked(door: Worker, done: Callable[[EtcdError | None, bytes], None]) -> None
     door.ring.add(door.ring.local, Op.RANGE, request, done)
 
 
-def test_a_failing_callback_does_not_affect_other_answers(caplog: pytest.LogCaptureFixture) -> None:
-    async def scenario() -> None:
-        async with worker() as door:
-            outcomes: list[tuple[int, str]] = []
+async def test_a_failing_callback_does_not_affect_other_answers(caplog: pytest.LogCaptureFixture) -> None:
+    async with worker() as door:
+        outcomes: list[tuple[int, str]] = []
 
-            def fails(error: EtcdError | None, _response: bytes) -> None:
-                outcomes.append(error)
-                if not error:
-                    raise RuntimeError(DETAIL)
+        def fails(error: EtcdError | None, _response: bytes) -> None:
+            outcomes.append(error)
+            if not error:
+                raise RuntimeError(DETAIL)
 
-            asked(door, lambda error, _: outcomes.append(error))
-            asked(door, fails)
-            asked(door, lambda error, _: outcomes.append(error))
-            await until(lambda: len(outcomes) == 4)
-            assert outcomes == [None, None, FAULT, None]
-            assert door.fake.chunks == [3]
-            assert door.ring.waiting == 0
-
-    run(scenario)
+        asked(door, lambda error, _: outcomes.append(error))
+        asked(door, fails)
+        asked(door, lambda error, _: outcomes.append(error))
+        await until(lambda: len(outcomes) == 4)
+        assert outcomes == [None, None, FAULT, None]
+        assert door.fake.chunks == [3]
+        assert door.ring.waiting == 0
     assert len(told(caplog)) == 1
 
 
-def test_a_callback_that_also_fails_at_the_error_is_not_called_again(caplog: pytest.LogCaptureFixture) -> None:
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel:
-            asked(door, breaks)
-            await until(lambda: door.ring.waiting == 0)
-            await put(channel, b"after", b"v")
-
-    run(scenario)
+async def test_a_callback_that_also_fails_at_the_error_is_not_called_again(caplog: pytest.LogCaptureFixture) -> None:
+    async with worker() as door, door.channel() as channel:
+        asked(door, breaks)
+        await until(lambda: door.ring.waiting == 0)
+        await put(channel, b"after", b"v")
     assert len(told(caplog)) == 1
 
 

@@ -21,7 +21,7 @@ from quorate.proto import frames, rpc_pb2
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.api.exchange import Exchange, post
-from tests.api.worker import Worker, failure, get, put, run, unary, worker
+from tests.api.worker import Worker, failure, get, put, unary, worker
 from tests.watch.world import World
 
 POST_PUT = floods.call_head(b"/etcdserverpb.KV/Put")
@@ -89,17 +89,13 @@ async def test_a_usual_head_in_pieces_is_served() -> None:
             await reader.readuntil(b"hello")
 
 
-def test_a_body_that_trickles_in_is_aborted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_body_that_trickles_in_is_aborted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(asgi, "BODY_TIMEOUT_S", 0.05)
-
-    async def scenario() -> None:
-        exchange = Exchange(Gateway(FakeCalls(), 1000), "/v3/kv/put")
-        exchange.send(b'{"key":')
-        start = await exchange.next()
-        assert (start["status"], dict(start["headers"])[b"connection"]) == (504, b"close")
-        await exchange.end()
-
-    asyncio.run(scenario())
+    exchange = Exchange(Gateway(FakeCalls(), 1000), "/v3/kv/put")
+    exchange.send(b'{"key":')
+    start = await exchange.next()
+    assert (start["status"], dict(start["headers"])[b"connection"]) == (504, b"close")
+    await exchange.end()
 
 
 async def test_connections_over_the_limit_are_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -150,33 +146,29 @@ async def test_a_flood_ends_its_own_connection_and_no_other(name: str) -> None:
         assert (await get(channel, b"before")).kvs
 
 
-def test_connections_that_use_too_much_memory_are_closed(
+async def test_connections_that_use_too_much_memory_are_closed(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     begun = frames.PREFACE + frames.settings({}) + frames.frame(frames.HEADERS, 4, 1, POST_PUT)
-
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
-            await put(channel, b"before", b"v")
-            readers = []
-            more = frames.frame(frames.DATA, 0, 1, b"x" * 16_000) * 8
-            for number in range(10):
-                reader, writer = await opened.enter_async_context(raw(door))
-                part = b"\0\0\x10\0\0" + b"x" * (15_000 if number else 16_000)
-                writer.write(begun + frames.frame(frames.DATA, 0, 1, part) + more)
-                readers.append(reader)
-            await until(lambda: len(door.listener.grpc.connections) == 11)
-            await until(lambda: sum(one.held_bytes > 140_000 for one in door.listener.grpc.connections) == 10)
-            monkeypatch.setattr(grpc_connection, "HELD_BYTES_MAX", 1_000_000)
-            door.listener.grpc.tick(asyncio.get_running_loop().time())
-            await until(lambda: sum(one.held_bytes for one in door.listener.grpc.connections) <= 1_000_000)
-            with contextlib.suppress(ConnectionResetError):
-                while await readers[0].read(65_536):
-                    pass
-            assert len(door.listener.grpc.connections) > 5
-            assert (await get(channel, b"before")).kvs
-
-    run(scenario)
+    async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
+        await put(channel, b"before", b"v")
+        readers = []
+        more = frames.frame(frames.DATA, 0, 1, b"x" * 16_000) * 8
+        for number in range(10):
+            reader, writer = await opened.enter_async_context(raw(door))
+            part = b"\0\0\x10\0\0" + b"x" * (15_000 if number else 16_000)
+            writer.write(begun + frames.frame(frames.DATA, 0, 1, part) + more)
+            readers.append(reader)
+        await until(lambda: len(door.listener.grpc.connections) == 11)
+        await until(lambda: sum(one.held_bytes > 140_000 for one in door.listener.grpc.connections) == 10)
+        monkeypatch.setattr(grpc_connection, "HELD_BYTES_MAX", 1_000_000)
+        door.listener.grpc.tick(asyncio.get_running_loop().time())
+        await until(lambda: sum(one.held_bytes for one in door.listener.grpc.connections) <= 1_000_000)
+        with contextlib.suppress(ConnectionResetError):
+            while await readers[0].read(65_536):
+                pass
+        assert len(door.listener.grpc.connections) > 5
+        assert (await get(channel, b"before")).kvs
     assert "closing the connection that holds most memory" in caplog.text
 
 

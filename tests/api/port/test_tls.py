@@ -26,7 +26,7 @@ from quorate.node.tls import policy
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import frames
 from quorate.proto.frames import frame
-from tests.api.worker import Worker, get, put, run, unary, worker
+from tests.api.worker import Worker, get, put, unary, worker
 
 REFUSED = "rejected connection on client endpoint"
 
@@ -142,7 +142,7 @@ async def test_calls_have_the_common_name_of_the_clients_certificate(
     assert names == [name, name]
 
 
-def test_bad_certificates_are_rejected_with_a_reason_and_others_served(
+async def test_bad_certificates_are_rejected_with_a_reason_and_others_served(
     authority: Authority, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     stranger = Authority(tmp_path, "other")
@@ -158,34 +158,28 @@ def test_bad_certificates_are_rejected_with_a_reason_and_others_served(
         "didn't provide a certificate": ("", ""),
     }
     port = mutual(authority, client_crl_file=authority.revoke(tmp_path / "crl.pem", revoked[2]))
-
-    async def scenario() -> None:
-        async with worker(tls=port) as w, channel(w, authority, *good[:2]) as one:
-            await put(one, b"k", b"v")
-            for reason, files in shown.items():
-                told = await asyncio.to_thread(refusal_of, w, authority.dialler(*files))
-                assert "alert" in told or (reason == "revoked" and told == "heard b''"), (reason, told)
-                assert reason in causes(caplog)[-1]
-            assert (await get(one, b"k")).kvs[0].value == b"v"
-            assert not port.handshakes
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario)
+    caplog.set_level(logging.WARNING, "quorate")
+    async with worker(tls=port) as w, channel(w, authority, *good[:2]) as one:
+        await put(one, b"k", b"v")
+        for reason, files in shown.items():
+            told = await asyncio.to_thread(refusal_of, w, authority.dialler(*files))
+            assert "alert" in told or (reason == "revoked" and told == "heard b''"), (reason, told)
+            assert reason in causes(caplog)[-1]
+        assert (await get(one, b"k")).kvs[0].value == b"v"
+        assert not port.handshakes
     assert len(causes(caplog)) == len(shown)
 
 
-def test_a_client_refuses_a_server_for_another_host(authority: Authority, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_client_refuses_a_server_for_another_host(
+    authority: Authority, caplog: pytest.LogCaptureFixture
+) -> None:
     cert, key, _ = authority.files("elsewhere", Subject("x", ("elsewhere.example",)), Purpose.SERVER)
     port = make_port(authority, cert_file=cert, key_file=key)
-
-    async def scenario() -> None:
-        async with worker(tls=port) as w:
-            with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
-                await asyncio.to_thread(dial, w, authority.dialler())
-            await until(lambda: bool(causes(caplog)))
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario)
+    caplog.set_level(logging.WARNING, "quorate")
+    async with worker(tls=port) as w:
+        with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
+            await asyncio.to_thread(dial, w, authority.dialler())
+        await until(lambda: bool(causes(caplog)))
     assert causes(caplog) == ["remote error: tls: bad certificate"]
 
 
@@ -198,7 +192,7 @@ def test_a_client_refuses_a_server_for_another_host(authority: Authority, caplog
         (b"\x00\xff garbage", b""),
     ],
 )
-def test_a_connection_without_tls_is_rejected_with_one_log_line(
+async def test_a_connection_without_tls_is_rejected_with_one_log_line(
     authority: Authority, said: bytes, answer: bytes | None, caplog: pytest.LogCaptureFixture
 ) -> None:
     def say(w: Worker) -> bytes:
@@ -211,33 +205,26 @@ def test_a_connection_without_tls_is_rejected_with_one_log_line(
                     heard += data
             return heard
 
-    async def scenario() -> None:
-        async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
-            for _ in range(3):
-                heard = await asyncio.to_thread(say, w)
-                assert answer is None or heard == answer
-            await put(one, b"k", b"v")
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario)
+    caplog.set_level(logging.WARNING, "quorate")
+    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+        for _ in range(3):
+            heard = await asyncio.to_thread(say, w)
+            assert answer is None or heard == answer
+        await put(one, b"k", b"v")
     assert len(causes(caplog)) == 1
     assert causes(caplog)[0].startswith("tls: ")
 
 
-def test_a_client_without_a_handshake_is_disconnected(
+async def test_a_client_without_a_handshake_is_disconnected(
     authority: Authority, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(encrypted, "HANDSHAKE_TIMEOUT_S", 0.05)
-
-    async def scenario() -> None:
-        async with worker(tls=make_port(authority)) as w:
-            host, _, number = w.address.rpartition(":")
-            reader, writer = await asyncio.open_connection(host, int(number))
-            assert await reader.read() == b""
-            writer.close()
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario)
+    caplog.set_level(logging.WARNING, "quorate")
+    async with worker(tls=make_port(authority)) as w:
+        host, _, number = w.address.rpartition(":")
+        reader, writer = await asyncio.open_connection(host, int(number))
+        assert await reader.read() == b""
+        writer.close()
     assert causes(caplog) == ["tls: handshake timeout"]
 
 

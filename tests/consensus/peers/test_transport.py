@@ -5,7 +5,7 @@ import contextlib
 import logging
 import socket
 import ssl
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -15,7 +15,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import uvloop
 
 from harness.deadlines import until
 from harness.tls.authority import DAY, Authority
@@ -40,13 +39,6 @@ LOCAL = ("localhost", "127.0.0.1")
 @pytest.fixture
 def authority(tmp_path: Path) -> Authority:
     return Authority(tmp_path, "good")
-
-
-def run(scenario: Coroutine[Any, Any, None]) -> None:
-    async def bounded() -> None:
-        await asyncio.wait_for(scenario, 30)
-
-    uvloop.run(bounded())
 
 
 @dataclass
@@ -189,7 +181,7 @@ async def test_round_trips_are_measured_on_plain_and_on_encrypted_connections(au
             assert 0 < durations.total / sum(durations.counts) < 5
 
 
-def test_members_with_generated_certificates_exchange_messages(
+async def test_members_with_generated_certificates_exchange_messages(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     def made(name: str) -> policy.TlsFiles:
@@ -207,47 +199,41 @@ def test_members_with_generated_certificates_exchange_messages(
         is_secret = Path(files.key_file).stat().st_mode & 0o077 == 0
         return ssl.PEM_cert_to_DER_cert(Path(files.cert_file).read_text()), is_secret
 
-    async def scenario() -> None:
-        sides = made("one"), made("two")
-        async with connected(*sides) as (one, two):
-            await active(one, two)
-            await active(two, one)
-            one.beat(2)
-            two.beat(1)
-            await heard_by(one, 1)
-            await heard_by(two, 1)
-            certificates = []
-            for number, files in enumerate(sides, 1):
-                port = int(one.peers.membership.members[number].peer_urls[0].rpartition(":")[2])
-                certificates.append(await asyncio.to_thread(shown, port))
-                assert (certificates[-1], True) == of_files(files)
-            assert certificates[0] != certificates[1]
-            _, writer = await asyncio.open_connection("127.0.0.1", port)
-            writer.write(b"GET /members HTTP/1.1\r\n\r\n")
-            await until(lambda: any("does not look like a TLS" in said for said in messages_of(caplog, REFUSED)))
-            writer.close()
-        assert made("one") == sides[0]
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario())
+    caplog.set_level(logging.WARNING, "quorate")
+    sides = made("one"), made("two")
+    async with connected(*sides) as (one, two):
+        await active(one, two)
+        await active(two, one)
+        one.beat(2)
+        two.beat(1)
+        await heard_by(one, 1)
+        await heard_by(two, 1)
+        certificates = []
+        for number, files in enumerate(sides, 1):
+            port = int(one.peers.membership.members[number].peer_urls[0].rpartition(":")[2])
+            certificates.append(await asyncio.to_thread(shown, port))
+            assert (certificates[-1], True) == of_files(files)
+        assert certificates[0] != certificates[1]
+        _, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"GET /members HTTP/1.1\r\n\r\n")
+        await until(lambda: any("does not look like a TLS" in said for said in messages_of(caplog, REFUSED)))
+        writer.close()
+    assert made("one") == sides[0]
 
 
-def test_a_plain_member_is_reached_by_one_with_certificates(
+async def test_a_plain_member_is_reached_by_one_with_certificates(
     authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def scenario() -> None:
-        async with connected(good_files(authority, "one"), PLAIN) as (one, two):
-            await active(one, two)
-            await active(two, one)
-            two.beat(1, commit=7)
-            one.beat(2, commit=8)
-            await heard_by(one, 1)
-            await heard_by(two, 1)
-            assert two.peers.sent_bytes(1) > 0
-            await until(lambda: messages_of(caplog, FAILED) != [])
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario())
+    caplog.set_level(logging.WARNING, "quorate")
+    async with connected(good_files(authority, "one"), PLAIN) as (one, two):
+        await active(one, two)
+        await active(two, one)
+        two.beat(1, commit=7)
+        one.beat(2, commit=8)
+        await heard_by(one, 1)
+        await heard_by(two, 1)
+        assert two.peers.sent_bytes(1) > 0
+        await until(lambda: messages_of(caplog, FAILED) != [])
     [complaint] = messages_of(caplog, FAILED)  # logged once, not for each stream and each attempt
     assert "certificate signed by unknown authority" in complaint
 
@@ -274,7 +260,7 @@ async def test_a_new_address_does_not_end_existing_connections() -> None:
         ("another name", "client certificate authentication failed", "EOF"),
     ],
 )
-def test_a_bad_certificate_excludes_only_its_own_member(
+async def test_a_bad_certificate_excludes_only_its_own_member(
     authority: Authority,
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
@@ -298,44 +284,36 @@ def test_a_bad_certificate_excludes_only_its_own_member(
     )
     if fault == "another name":
         rules = {"peer_cert_allowed_cn": ["one", "two"]}
-
-    async def scenario() -> None:
-        bad = files_of(signer, cert, key)
-        async with connected(good_files(authority, "one", **rules), good_files(authority, "two", **rules), bad) as ends:
-            one, two, three = ends
-            await active(one, two)
-            await active(two, one)
-            await until(lambda: any(dialled_says in cause for cause in messages_of(caplog, REFUSED)))
-            await until(lambda: any(dialling_says in cause for cause in messages_of(caplog, FAILED)))
-            assert one.peers.active_since(3) is None
-            two.beat(1)
-            await heard_by(one, 1)
-            assert not three.heard
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario())
+    caplog.set_level(logging.WARNING, "quorate")
+    bad = files_of(signer, cert, key)
+    async with connected(good_files(authority, "one", **rules), good_files(authority, "two", **rules), bad) as ends:
+        one, two, three = ends
+        await active(one, two)
+        await active(two, one)
+        await until(lambda: any(dialled_says in cause for cause in messages_of(caplog, REFUSED)))
+        await until(lambda: any(dialling_says in cause for cause in messages_of(caplog, FAILED)))
+        assert one.peers.active_since(3) is None
+        two.beat(1)
+        await heard_by(one, 1)
+        assert not three.heard
 
 
-def test_the_log_names_plain_text_on_a_tls_port_and_the_reverse(
+async def test_the_log_names_plain_text_on_a_tls_port_and_the_reverse(
     authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
     wanted = {"tls: first record does not look like a TLS handshake", "a TLS handshake on a port without TLS"}
-
-    async def scenario() -> None:
-        async with connected(good_files(authority, "one"), PLAIN) as (one, two):
-            for number, said in ((1, b"GET /members HTTP/1.1\r\n\r\n"), (2, b"\x16\x03\x01\x02\x00")):
-                port = int(one.peers.membership.members[number].peer_urls[0].rpartition(":")[2])
-                reader, writer = await asyncio.open_connection("127.0.0.1", port)
-                writer.write(said)
-                with contextlib.suppress(ConnectionResetError):
-                    await reader.read()
-                writer.close()
-            await active(two, one)
-            # At some point, member 2 also rejects member 1, whose certificate it does not trust.
-            await until(lambda: wanted <= set(messages_of(caplog, REFUSED)))
-
-    with caplog.at_level(logging.WARNING, "quorate"):
-        run(scenario())
+    caplog.set_level(logging.WARNING, "quorate")
+    async with connected(good_files(authority, "one"), PLAIN) as (one, two):
+        for number, said in ((1, b"GET /members HTTP/1.1\r\n\r\n"), (2, b"\x16\x03\x01\x02\x00")):
+            port = int(one.peers.membership.members[number].peer_urls[0].rpartition(":")[2])
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            writer.write(said)
+            with contextlib.suppress(ConnectionResetError):
+                await reader.read()
+            writer.close()
+        await active(two, one)
+        # At some point, member 2 also rejects member 1, whose certificate it does not trust.
+        await until(lambda: wanted <= set(messages_of(caplog, REFUSED)))
 
 
 async def test_new_certificates_are_used_without_a_restart(authority: Authority) -> None:

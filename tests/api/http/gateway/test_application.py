@@ -167,15 +167,12 @@ def test_a_body_above_the_limit_is_refused_unread() -> None:
     assert answer.headers["connection"] == "close"
 
 
-def test_a_body_without_end_is_refused_at_the_limit() -> None:
-    async def run() -> None:
-        exchange = Exchange(gateway(FakeCalls()), "/v3/kv/put")
-        for _ in range(3):
-            exchange.send(b"x" * MESSAGE_BYTES_MAX)
-        assert (await exchange.next())["status"] == 429
-        await exchange.end()
-
-    asyncio.run(run())
+async def test_a_body_without_end_is_refused_at_the_limit() -> None:
+    exchange = Exchange(gateway(FakeCalls()), "/v3/kv/put")
+    for _ in range(3):
+        exchange.send(b"x" * MESSAGE_BYTES_MAX)
+    assert (await exchange.next())["status"] == 429
+    await exchange.end()
 
 
 def test_a_message_above_the_limit_is_refused() -> None:
@@ -184,31 +181,25 @@ def test_a_message_above_the_limit_is_refused() -> None:
     assert (answer.status_code, answer.json()["code"]) == (429, 8)
 
 
-def test_a_request_with_an_incomplete_body_calls_nothing() -> None:
-    async def run() -> None:
-        calls = FakeCalls()
-        exchange = Exchange(gateway(calls), "/v3/kv/put")
-        exchange.send(b'{"key":')
-        exchange.disconnect()
-        with pytest.raises(Disconnected):
-            await exchange.end()
-        assert calls.seen == []
-
-    asyncio.run(run())
+async def test_a_request_with_an_incomplete_body_calls_nothing() -> None:
+    calls = FakeCalls()
+    exchange = Exchange(gateway(calls), "/v3/kv/put")
+    exchange.send(b'{"key":')
+    exchange.disconnect()
+    with pytest.raises(Disconnected):
+        await exchange.end()
+    assert calls.seen == []
 
 
-def test_a_waiting_lock_is_cancelled_with_its_client() -> None:
-    async def run() -> None:
-        calls = FakeCalls()
-        calls.wait.add("/v3lockpb.Lock/Lock")
-        exchange = Exchange(gateway(calls), "/v3/lock/lock")
-        exchange.send(b'{"name":"Zm9v"}', more=False)
-        await until(lambda: calls.seen)
-        exchange.abort()
-        await until(lambda: calls.cancelled)
-        assert calls.cancelled == ["/v3lockpb.Lock/Lock"]
-
-    asyncio.run(run())
+async def test_a_waiting_lock_is_cancelled_with_its_client() -> None:
+    calls = FakeCalls()
+    calls.wait.add("/v3lockpb.Lock/Lock")
+    exchange = Exchange(gateway(calls), "/v3/lock/lock")
+    exchange.send(b'{"name":"Zm9v"}', more=False)
+    await until(lambda: calls.seen)
+    exchange.abort()
+    await until(lambda: calls.cancelled)
+    assert calls.cancelled == ["/v3lockpb.Lock/Lock"]
 
 
 def test_a_lock_that_fails_is_answered() -> None:
@@ -229,7 +220,7 @@ def test_a_large_response_in_pieces_is_complete() -> None:
 
 
 @pytest.mark.parametrize("keys", [100, 2000], ids=["whole", "in pieces"])
-def test_one_turn_of_the_loop_encodes_one_piece_of_all_lists(keys: int) -> None:
+async def test_one_turn_of_the_loop_encodes_one_piece_of_all_lists(keys: int) -> None:
     codec = Codec.of(ROUTES["/v3/kv/range"])
     response = RangeResponse(kvs=[{"key": b"k", "value": bytes(500)}] * keys).SerializeToString()
     sent_in_turns = [0]
@@ -244,13 +235,10 @@ def test_one_turn_of_the_loop_encodes_one_piece_of_all_lists(keys: int) -> None:
         await respond_message(send, codec, response, turn)
         return b"".join(body).decode()
 
-    async def scenario() -> list[str]:
-        turn = asyncio.Lock()
-        lists = asyncio.gather(*(listed(turn) for _ in range(5)))
-        while not lists.done():
-            sent_in_turns.append(0)
-            await asyncio.sleep(0)
-        return lists.result()
-
-    assert [codec.json(response)] * 5 == asyncio.run(scenario())
+    turn = asyncio.Lock()
+    lists = asyncio.gather(*(listed(turn) for _ in range(5)))
+    while not lists.done():
+        sent_in_turns.append(0)
+        await asyncio.sleep(0)
+    assert [codec.json(response)] * 5 == lists.result()
     assert max(sent_in_turns) == 1

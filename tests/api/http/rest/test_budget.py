@@ -60,46 +60,38 @@ def test_an_answer_that_is_written_with_pauses_is_the_same(exclude_none):
     assert wanted == json.loads(bytes(answer.body))
 
 
-def test_endless_work_is_ended(monkeypatch):
+async def test_endless_work_is_ended(monkeypatch):
     monkeypatch.setattr(budget, "WORK_S_MAX", 0.01)
-
-    async def work():
+    with pytest.raises(Problem, match=r"0\.01 s of processor time"):
         async for _ in Budget(Memory(0)).paced(range(10**7)):
             pass
 
-    with pytest.raises(Problem, match=r"0\.01 s of processor time"):
-        asyncio.run(work())
 
-
-def test_a_turn_lasts_until_storage_has_answered_even_if_the_client_leaves(monkeypatch):
+async def test_a_turn_lasts_until_storage_has_answered_even_if_the_client_leaves(monkeypatch):
     monkeypatch.setattr(budget, "TURN_WAIT_S", 0.01)
+    asked, answered = [], asyncio.Event()
 
-    async def run():
-        asked, answered = [], asyncio.Event()
+    async def ask(question, *_):
+        asked.append(question)
+        await answered.wait()
+        return explore.Answer()
 
-        async def ask(question, *_):
-            asked.append(question)
-            await answered.wait()
-            return explore.Answer()
+    services = Services(None, None, 0, SimpleNamespace(query=ask))
+    scope = {"headers": []}
+    headers = type("Headers", (dict,), {"raw": []})()
+    request = SimpleNamespace(
+        scope=scope, headers=headers, method="GET", state=SimpleNamespace(budget=Budget(Memory(0)))
+    )
 
-        services = Services(None, None, 0, SimpleNamespace(query=ask))
-        scope = {"headers": []}
-        headers = type("Headers", (dict,), {"raw": []})()
-        request = SimpleNamespace(
-            scope=scope, headers=headers, method="GET", state=SimpleNamespace(budget=Budget(Memory(0)))
-        )
+    def hot():
+        return Store(services, request).explore("heavy", hot=explore.Hot())
 
-        def hot():
-            return Store(services, request).explore("heavy", hot=explore.Hot())
-
-        first = asyncio.ensure_future(hot())
-        await until(lambda: asked)
-        first.cancel()
-        with pytest.raises(Problem, match="still running"):
-            await hot()
-        answered.set()
-        await until(lambda: not services.turns["scan"].locked())
+    first = asyncio.ensure_future(hot())
+    await until(lambda: asked)
+    first.cancel()
+    with pytest.raises(Problem, match="still running"):
         await hot()
-        assert len(asked) == 2
-
-    asyncio.run(run())
+    answered.set()
+    await until(lambda: not services.turns["scan"].locked())
+    await hot()
+    assert len(asked) == 2
