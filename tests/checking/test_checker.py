@@ -1,16 +1,57 @@
-"""The checker itself: a correct history passes, and every planted violation is found."""
+"""The checker itself: a correct history passes, every planted violation is found, and a general search for a
+linearization agrees on small histories.
+"""
 
 import os
+import random
 import time
 
 import pytest
 
 from harness.checking.checker import check
 from harness.checking.history import Change, Fate, Kind, Operation
-from tests.checking.histories import lawful
+from harness.checking.wgl import is_linearizable
 
 GROWTH_MAX = 25
 ATTEMPTS = 3
+
+
+def lawful(seed: int, count: int, clients: int = 5) -> tuple[list[Operation], list[Change]]:
+    """A history of `clients` with overlapping calls that take effect between invocation and return."""
+    dice = random.Random(seed)
+    log: list[Change] = []
+    state: dict[bytes, tuple[bytes, int]] = {}
+    operations: list[Operation] = []
+    free = [0] * clients
+    for number in range(count):
+        now = 10 * (number + 1)
+        client = min(range(clients), key=free.__getitem__)
+        invoked, returned = max(free[client], now - dice.randrange(40)) + 1, now + dice.randrange(40)
+        invoked = min(invoked, now)
+        free[client] = returned
+        key, value = b"k%d" % dice.randrange(5), b"v%d" % number
+        kind = dice.choice(list(Kind))
+        fate = Fate.UNKNOWN if kind in (Kind.PUT, Kind.CAS) and dice.random() < 0.05 else Fate.DONE
+        held_value, held = state.get(key, (None, 0))
+        expected = held if dice.random() < 0.7 else held + 1
+        succeeded = kind is Kind.PUT or (kind is Kind.CAS and expected == held) or (kind is Kind.DELETE and held > 0)
+        revision = (log[-1].revision if log else 1) + succeeded
+        expected = revision if kind is Kind.PAST_GET else expected
+        if succeeded:
+            written = None if kind is Kind.DELETE else value
+            log.append(Change(revision, key, written))
+            if written is None:
+                del state[key]
+            else:
+                state[key] = (written, revision)
+        reads = kind in (Kind.GET, Kind.STALE_GET, Kind.PAST_GET) or (kind is Kind.CAS and not succeeded)
+        operations.append(
+            Operation(
+                client, kind, key, value if kind in (Kind.PUT, Kind.CAS) else b"", expected, invoked, returned, fate,
+                revision, succeeded and kind is not Kind.PUT, held_value if reads else None, held if reads else 0,
+            )
+        )  # fmt: skip
+    return operations, log
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -160,3 +201,40 @@ def judging_s(count: int) -> float:
         assert [] == check(operations, log)
         took_s.append(time.process_time() - started)
     return min(took_s)
+
+
+def without_stale_reads(operations: list[Operation]) -> list[Operation]:
+    return [op for op in operations if op.kind is not Kind.STALE_GET]
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_a_correct_history_can_be_linearized(seed: int) -> None:
+    operations, log = lawful(seed, 60)
+    assert [] == check(operations, log)
+    assert is_linearizable(without_stale_reads(operations))
+
+
+@pytest.mark.parametrize("seed", range(100))
+def test_a_history_without_a_linearization_is_a_violation(seed: int) -> None:
+    """One read gets the answer of another one. If the search finds no order, the checker must find a violation."""
+    operations, log = lawful(seed, 60)
+    dice = random.Random(seed)
+    reads = [n for n, op in enumerate(operations) if op.kind is Kind.GET and op.fate is Fate.DONE]
+    one, other = dice.sample(reads, 2)
+    source = operations[other]
+    operations[one] = operations[one]._replace(
+        key=source.key,
+        seen_value=source.seen_value,
+        seen_mod_revision=source.seen_mod_revision,
+        revision=source.revision,
+    )
+    if not is_linearizable(without_stale_reads(operations)):
+        assert [] != check(operations, log)
+
+
+def test_the_search_finds_a_stale_read() -> None:
+    put = Operation(1, Kind.PUT, b"k", b"a", 0, 0, 10, Fate.DONE)
+    later = put._replace(value=b"b", invoked_ns=20, returned_ns=30)
+    read = Operation(2, Kind.GET, b"k", b"", 0, 40, 50, Fate.DONE, seen_value=b"a")
+    assert is_linearizable([put, later, read._replace(seen_value=b"b")])
+    assert not is_linearizable([put, later, read])

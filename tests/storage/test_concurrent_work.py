@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 
 from quorate.proto import rpc_pb2
+from quorate.storage import snapshots
 from quorate.storage.db import snapshot
+from quorate.storage.db.database import Database
 from quorate.storage.mvcc.events import History
 from quorate.wire.messages import SNAPSHOT_POSITION, Kind, Op, pack_command, unpack_results
 from quorate.wire.watching import HISTORY_READ
@@ -97,3 +99,33 @@ def test_a_long_read_of_history_delays_no_other_work(ring: Ring, monkeypatch: py
     finally:
         go_on.set()
     ring.until(lambda: ring.watch.of(Kind.HISTORY))
+
+
+def test_orders_to_take_and_to_install_a_snapshot_run_in_turn(ring: Ring) -> None:
+    ring.entry(put(b"a", b"1"))
+    ring.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
+    ring.until(lambda: ring.consensus.of(Kind.SNAPSHOT_READY))
+    (body,) = ring.consensus.of(Kind.SNAPSHOT_READY)
+    assert (1, 5) == SNAPSHOT_POSITION.unpack_from(body)
+    path = Path(body[SNAPSHOT_POSITION.size :].decode())
+    ring.consensus.channel.send(Kind.SNAPSHOT_INSTALL, body)
+    ring.until(lambda: ring.service.is_stopping)
+    assert path == ring.service.snapshots.to_install
+
+
+def test_a_snapshot_without_disk_space_is_taken_later(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts: list[Database] = []
+    take = snapshot.create
+
+    def full_at_first(database: Database) -> snapshot.Snapshot:
+        attempts.append(database)
+        if len(attempts) == 1:
+            raise OSError("no space left on device")
+        return take(database)
+
+    monkeypatch.setattr(snapshot, "create", full_at_first)
+    monkeypatch.setattr(snapshots, "RETRY_S", 0.05)
+    ring.entry(put(b"a", b"1"))
+    ring.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
+    ring.until(lambda: ring.consensus.of(Kind.SNAPSHOT_READY))
+    assert 2 == len(attempts)

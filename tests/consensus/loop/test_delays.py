@@ -11,9 +11,25 @@ import pytest
 
 from quorate.consensus.loop.delays import CommitNews, ReadQuorum
 from quorate.consensus.raft.messages import Append, Commit, Heartbeat, ReadResp
-from tests.consensus.held_wire import HeldWire
 
 FOLLOWERS = (2, 3, 4, 5)
+
+
+class HeldWire:
+    def __init__(self):
+        self.sent = []
+        self.flushes = 0
+        self.timers = []
+
+    def send(self, message):
+        self.sent.append(message)
+
+    def flush(self):
+        self.flushes += 1
+
+    def later(self, _seconds, callback):
+        self.timers.append(callback)
+        return SimpleNamespace(cancel=lambda: self.timers.remove(callback))
 
 
 class Wire(HeldWire):

@@ -5,11 +5,14 @@ import contextlib
 import logging
 import socket
 import ssl
+import threading
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -19,9 +22,9 @@ import pytest
 from harness.deadlines import until
 from harness.tls.authority import DAY, Authority
 from quorate.consensus.members.membership import Member, Membership
-from quorate.consensus.peers.connections import listen
+from quorate.consensus.peers.connections import Refused, dial, listen, read_head
 from quorate.consensus.peers.frames import PeerMessage
-from quorate.consensus.peers.handshake import Hello, answer, pack_hello, parse_hello, parse_request
+from quorate.consensus.peers.handshake import Hello, answer, pack_hello, pack_response, parse_hello, parse_request
 from quorate.consensus.peers.port import Handlers, PeerPort
 from quorate.consensus.peers.traffic import RoundTrips
 from quorate.consensus.peers.transport import Peers, PeerSettings
@@ -351,3 +354,23 @@ async def test_a_returning_member_answers_members_added_in_the_meantime() -> Non
         await heard_by(added, 1)
         away.peers.update(replace(old, removed=frozenset({1})))
         assert not away.peers._incoming
+
+
+def test_a_member_dials_from_its_configured_address() -> None:
+    seen: list[str] = []
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+
+        def answer() -> None:
+            connection, address = listener.accept()
+            with connection:
+                seen.append(address[0])
+                read_head(connection, time.monotonic() + 10)
+                connection.sendall(pack_response(HTTPStatus.GONE, b"", "text/plain", 1))
+
+        thread = threading.Thread(target=answer)
+        thread.start()
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        with pytest.raises(Refused):
+            dial(url, Hello("urgent", 1, 2, 3), lambda: None, lambda *_: None, 10.0, "127.0.0.2")  # type: ignore[arg-type,return-value]
+        thread.join()
+    assert seen == ["127.0.0.2"]

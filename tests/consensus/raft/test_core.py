@@ -1,4 +1,6 @@
-"""Guarantees for the host of a core: disk writes, the pace of storage, replay, limits, and the log below the cache."""
+"""Guarantees for the host of a core: the content of a Ready, disk writes, the pace of storage, replay, the proposals
+that a leader rejects, and the log below the cache.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +17,8 @@ from quorate.consensus.raft.messages import (
     ConfChangeKind,
     Entry,
     EntryKind,
+    Forward,
+    ForwardRefused,
     HardState,
     Heartbeat,
     HeartbeatAck,
@@ -255,3 +259,87 @@ def test_leader_with_contact_to_a_quorum_stays() -> None:
 
 def test_entries_are_plain_values() -> None:
     assert Entry(1, 2, EntryKind.BATCH, b"x") == Entry(1, 2, 1, b"x")
+
+
+def test_storage_gets_no_more_entries_than_its_limit() -> None:
+    core = make_core([1] * 6, apply_bytes_max=2)
+    core.step(Append(2, 1, 1, 6, 1, 6, ()))
+    ready = core.ready()
+    assert ready is not None
+    assert [entry.index for entry in ready.committed] == [1, 2]
+    ready = core.ready()
+    assert ready is None or not ready.committed
+    core.on_applied(2)
+    ready = core.ready()
+    assert ready is not None
+    assert [entry.index for entry in ready.committed] == [3, 4]
+
+
+def test_commit_only_ready_needs_no_sync() -> None:
+    core = make_core([1, 1])
+    core.step(Heartbeat(2, 1, 1, 2, 0))
+    ready = core.ready()
+    assert ready is not None
+    assert not ready.must_sync
+    assert ready.hard_state == HardState(1, 0, 2)
+
+
+def test_nothing_to_do_gives_no_ready() -> None:
+    assert make_core().ready() is None
+
+
+def test_leader_refuses_proposals_when_its_storage_is_far_behind() -> None:
+    leader = make_leader(apply_lag_entries_max=3)
+    for _ in range(4):
+        assert leader.propose(b"x") is None
+    ready = leader.ready()
+    assert ready is not None
+    leader.on_persisted(ready.number)
+    leader.step(AppendAck(2, 1, 1, 5))
+    leader.ready()
+    assert leader.propose(b"x") is Refusal.OVERLOADED
+    leader.on_applied(5)
+    assert leader.propose(b"x") is None
+
+
+def test_committed_entries_free_the_limit_on_uncommitted_bytes() -> None:
+    leader = make_leader(uncommitted_bytes_max=10)
+    assert leader.propose(b"x" * 8) is None
+    assert leader.propose(b"x" * 8) is Refusal.OVERLOADED
+    settle(leader)
+    leader.step(AppendAck(2, 1, 1, 2))
+    assert leader.uncommitted_bytes == 0
+    assert leader.propose(b"x" * 8) is None
+
+
+def test_forwarded_proposal_is_appended_or_refused() -> None:
+    leader = make_leader()
+    leader.step(Forward(2, 1, 0, 77, EntryKind.ATTR, b"x"))
+    settle(leader)
+    assert leader.last_index == 2
+    follower = make_core(term=1)
+    assert reply(follower, Forward(2, 1, 0, 77, EntryKind.BATCH, b"x")) == [
+        ForwardRefused(1, 2, 0, 77, Refusal.NOT_LEADER)
+    ]
+    follower.step(ForwardRefused(2, 1, 0, 9, Refusal.OVERLOADED))
+    assert [ready.refused_proposals for ready in settle(follower)] == [[(9, Refusal.OVERLOADED)]]
+
+
+def test_a_delayed_proposal_is_accepted_only_in_its_term() -> None:
+    """Its sender has proposed it again, as an entry of a later term was committed without it."""
+    leader = make_leader(term=3)
+    before = leader.last_index
+    assert reply(leader, Forward(2, 1, 2, 77, EntryKind.BATCH, b"x")) == []
+    assert leader.last_index == before
+    leader.step(Forward(2, 1, leader.term, 78, EntryKind.BATCH, b"x"))
+    settle(leader)
+    assert leader.last_index == before + 1
+
+
+def test_configuration_changes_wait_for_the_no_op_of_the_term() -> None:
+    leader = make_leader()
+    change = [ConfChange(ConfChangeKind.ADD_LEARNER, 4)]
+    assert leader.propose_conf_change(change) is Refusal.NOT_READY
+    leader.step(AppendAck(2, 1, 1, 1))
+    assert leader.propose_conf_change(change) is None
+    assert leader.propose_conf_change(change) is Refusal.CONF_CHANGE_PENDING
