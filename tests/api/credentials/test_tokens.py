@@ -18,6 +18,7 @@ from quorate.node.tls.certificates import Purpose, Subject
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller
+from tests.refusals import fails
 
 CURVES: dict[str, ec.EllipticCurve] = {"ES256": ec.SECP256R1(), "ES384": ec.SECP384R1(), "ES512": ec.SECP521R1()}
 NOW = 1_700_000_000.0
@@ -52,9 +53,7 @@ def test_a_token_names_its_user_and_revision_until_it_expires(tmp_path: Path, me
         token, options={"verify_signature": False}
     )
     for damaged, when in ((token, NOW + 60), (token[:-6] + "AAAAAA", NOW), ("nonsense", NOW), ("", NOW)):
-        with pytest.raises(CallFailed) as failure:
-            issuer.verify(damaged, when)
-        assert errors.INVALID_AUTH_TOKEN == failure.value.error
+        fails(errors.INVALID_AUTH_TOKEN, issuer.verify, damaged, when)
 
 
 def test_a_public_key_alone_verifies_and_does_not_sign(tmp_path: Path) -> None:
@@ -62,9 +61,7 @@ def test_a_public_key_alone_verifies_and_does_not_sign(tmp_path: Path) -> None:
     token = JsonWebTokens(JwtSettings("ES256", "", private)).sign(Caller("alice", 7), NOW)
     verifier = JsonWebTokens(JwtSettings("ES256", public))
     assert Caller("alice", 7) == verifier.verify(token, NOW)
-    with pytest.raises(CallFailed) as failure:
-        verifier.sign(Caller("alice", 7), NOW)
-    assert errors.VERIFY_ONLY == failure.value.error
+    fails(errors.VERIFY_ONLY, verifier.sign, Caller("alice", 7), NOW)
 
 
 def test_a_token_of_another_method_is_refused_even_when_its_key_is_known(tmp_path: Path) -> None:
@@ -95,18 +92,19 @@ def test_a_token_of_another_method_is_refused_even_when_its_key_is_known(tmp_pat
 def test_invalid_signed_claims_are_rejected(tmp_path: Path, claims: bytes) -> None:
     (tmp_path / "secret").write_bytes(b"s" * 32)
     issuer = JsonWebTokens(JwtSettings("HS256", "", str(tmp_path / "secret")))
-    with pytest.raises(CallFailed) as failure:
-        issuer.verify(jwt.api_jws.encode(claims, b"s" * 32, "HS256"), NOW)
-    assert errors.INVALID_AUTH_TOKEN == failure.value.error
+    fails(errors.INVALID_AUTH_TOKEN, issuer.verify, jwt.api_jws.encode(claims, b"s" * 32, "HS256"), NOW)
 
 
 @pytest.mark.parametrize("header", [b"[" * 5000, b"5", b"[]", b"\xff", b'{"alg": []}', b'{"alg": "HS256", "kid": 5}'])
 def test_an_invalid_header_is_rejected(tmp_path: Path, header: bytes) -> None:
     (tmp_path / "secret").write_bytes(b"s" * 32)
     issuer = JsonWebTokens(JwtSettings("HS256", "", str(tmp_path / "secret")))
-    with pytest.raises(CallFailed) as failure:
-        issuer.verify(base64.urlsafe_b64encode(header).decode().rstrip("=") + ".e30.AAAA", NOW)
-    assert errors.INVALID_AUTH_TOKEN == failure.value.error
+    fails(
+        errors.INVALID_AUTH_TOKEN,
+        issuer.verify,
+        base64.urlsafe_b64encode(header).decode().rstrip("=") + ".e30.AAAA",
+        NOW,
+    )
 
 
 @pytest.mark.parametrize("text", ["simple", ""])

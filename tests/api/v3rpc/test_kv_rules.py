@@ -25,6 +25,7 @@ from quorate.wire.requests import (
     is_read_only,
     txn_cost,
 )
+from tests.refusals import fails
 
 
 def put(key: bytes) -> RequestOp:
@@ -61,9 +62,7 @@ def error_of(request: TxnRequest, ops_max: int = 128) -> EtcdError | None:
     ],
 )
 def test_range_that_etcd_refuses(request_: RangeRequest, error: EtcdError) -> None:
-    with pytest.raises(CallFailed) as caught:
-        check_range(request_)
-    assert caught.value.error == error
+    fails(error, check_range, request_)
 
 
 @pytest.mark.parametrize(
@@ -75,9 +74,7 @@ def test_range_that_etcd_refuses(request_: RangeRequest, error: EtcdError) -> No
     ],
 )
 def test_put_that_etcd_refuses(request_: PutRequest, error: EtcdError) -> None:
-    with pytest.raises(CallFailed) as caught:
-        check_put(request_)
-    assert caught.value.error == error
+    fails(error, check_put, request_)
 
 
 def test_requests_without_a_fault_pass() -> None:

@@ -17,6 +17,7 @@ from quorate.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse,
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import Op
+from tests.refusals import fails
 
 HEADER = LeaseKeepAliveResponse(header=ResponseHeader(member_id=3, revision=9)).SerializeToString()
 TTLS = {1: 10, 2: 10, -5: 600, (1 << 63) - 1: 9_000_000_000, 0: 0}
@@ -145,9 +146,7 @@ def test_renewals_in_a_command_and_waiting_ones_are_limited(ring: FakeRing, rene
     stream = FakeStream()
     for _ in range(WAITING_MAX):
         renewals.add(stream, request(1))
-    with pytest.raises(CallFailed) as refused:
-        renewals.add(stream, request(1))
-    assert errors.TOO_MANY_REQUESTS == refused.value.error
+    fails(errors.TOO_MANY_REQUESTS, renewals.add, stream, request(1))
     ring.turn()
     assert TOGETHER_MAX == max(len(ids) for ids, _ in ring.commands)
     ring.answer()

@@ -30,8 +30,9 @@ from quorate.consensus.members.rules import Rules, check_add, check_remove, chec
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind
 from quorate.wire import errors, limits
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import EtcdError
 from quorate.wire.limits import NO_LIMIT, Limit
+from tests.refusals import error_of, fails
 
 A, B, C, D = (Member(number, (f"http://10.0.0.{number}:2380",), f"m{number}") for number in (1, 2, 3, 4))
 
@@ -168,9 +169,7 @@ def test_two_damaged_copies_of_meta_are_refused(tmp_path: Path) -> None:
     "urls", [[], ["10.0.0.1:2380"], ["http://10.0.0.1"], ["http://a:1/path"], ["ftp://a:1"], ["http://a:x"]]
 )
 def test_bad_urls_of_a_new_member_are_refused(urls: list[str]) -> None:
-    with pytest.raises(CallFailed) as raised:
-        checked_urls(urls)
-    assert errors.MEMBER_BAD_URLS == raised.value.error
+    fails(errors.MEMBER_BAD_URLS, checked_urls, urls)
 
 
 STRICT = Rules(strict=True, learners_max=1)
@@ -200,12 +199,7 @@ WITH_LEARNER = Membership(1, 1, ConfState((1,), (), (2,)), {1: A, 2: Member(2, B
 def test_conditions_for_a_new_member(
     membership: Membership, is_learner: bool, rules: Rules, active: set[int], expected: EtcdError | None
 ) -> None:
-    found = None
-    try:
-        check_add(membership, ["http://new:2380"], is_learner, rules, active)
-    except CallFailed as failed:
-        found = failed.error
-    assert expected == found
+    assert expected == error_of(check_add, membership, ["http://new:2380"], is_learner, rules, active)
 
 
 def test_a_voter_can_be_added_with_one_of_five_down_but_not_one_of_three() -> None:
@@ -213,9 +207,7 @@ def test_a_voter_can_be_added_with_one_of_five_down_but_not_one_of_three() -> No
     five = Membership.founded([A, B, C, Member(4, ("http://d:2380",), "d"), Member(5, ("http://e:2380",), "e")])
     check_add(five, ["http://new:2380"], False, STRICT, {1, 2, 3, 4})
     for membership, active in ((five, {1, 2, 3}), (THREE, {1, 2})):
-        with pytest.raises(CallFailed) as raised:
-            check_add(membership, ["http://new:2380"], False, STRICT, active)
-        assert errors.UNHEALTHY == raised.value.error
+        fails(errors.UNHEALTHY, check_add, membership, ["http://new:2380"], False, STRICT, active)
 
 
 @pytest.mark.parametrize(
@@ -234,19 +226,12 @@ def test_a_voter_can_be_added_with_one_of_five_down_but_not_one_of_three() -> No
 def test_conditions_for_a_removal(
     membership: Membership, number: int, rules: Rules, active: set[int], expected: EtcdError | None
 ) -> None:
-    found = None
-    try:
-        check_remove(membership, number, rules, active)
-    except CallFailed as failed:
-        found = failed.error
-    assert expected == found
+    assert expected == error_of(check_remove, membership, number, rules, active)
 
 
 def test_an_address_belongs_to_one_member() -> None:
     check_urls_free(THREE, ["http://10.0.0.1:2380"], but=1)
-    with pytest.raises(CallFailed) as raised:
-        check_urls_free(THREE, ["http://10.0.0.1:2380"], but=2)
-    assert errors.PEER_URL_EXIST == raised.value.error
+    fails(errors.PEER_URL_EXIST, check_urls_free, THREE, ["http://10.0.0.1:2380"], but=2)
 
 
 def test_the_cluster_version_is_known_at_each_index_after_a_restart() -> None:

@@ -10,9 +10,10 @@ import pytest
 
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import EtcdError
 from quorate.wire.identity import Need
 from quorate.wire.messages import Op
+from tests.refusals import error_of
 from tests.storage.guarded import Guarded
 
 ALICES_LEASE, ROOTS_LEASE = 5, 6
@@ -165,14 +166,10 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
 @pytest.mark.parametrize("attempt", list(attempts()), ids=lambda each: f"{each.advisory}: {each.name}")
 def test_known_bypasses_of_etcds_permissions_fail(member: Guarded, attempt: Attempt) -> None:
     before = member.state.store.revision
-    found: EtcdError | None = None
-    try:
-        if attempt.op in QUESTIONS:
-            member.question(member.identity(attempt.user), attempt.op, attempt.request)
-        else:
-            member.do(attempt.user, attempt.op, attempt.request)
-    except CallFailed as failed:
-        found = failed.error
+    if attempt.op in QUESTIONS:
+        found = error_of(member.question, member.identity(attempt.user), attempt.op, attempt.request)
+    else:
+        found = error_of(member.do, attempt.user, attempt.op, attempt.request)
     assert found == attempt.refusal
     if attempt.refusal is not None:
         assert member.state.store.revision == before

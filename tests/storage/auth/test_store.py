@@ -13,7 +13,7 @@ from quorate.wire import errors
 from quorate.wire.errors import EtcdError
 from quorate.wire.identity import Caller, Credentials, TokenGrant
 from quorate.wire.messages import Op
-from tests.storage.refusals import fails
+from tests.refusals import fails
 
 HASH = base64.b64encode(b"$2b$10$hash").decode()
 TTL_MS = 300_000

@@ -13,7 +13,7 @@ from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.storage.explore import search
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
+from tests.refusals import fails
 from tests.storage.explore.requests import ask, grant
 from tests.storage.member import Member
 
@@ -332,28 +332,20 @@ def test_a_caller_sees_only_readable_keys_marked_as_partial(member: Member) -> N
         {"tree": explore.Tree(prefix=b"a/")},
         {"differences": explore.Differences(key=b"a/1", since=1)},
     ):
-        with pytest.raises(CallFailed) as refused:
-            ask(member, identity, **question)
-        assert refused.value.error is errors.PERMISSION_DENIED
+        fails(errors.PERMISSION_DENIED, ask, member, identity, **question)
 
 
 def test_exploring_needs_a_login_while_auth_is_on(member: Member) -> None:
     grant(member, "alice", b"a", b"")
-    with pytest.raises(CallFailed) as refused:
-        ask(member, tree=explore.Tree())
-    assert refused.value.error is errors.USER_EMPTY
+    fails(errors.USER_EMPTY, ask, member, tree=explore.Tree())
 
 
 def test_a_compacted_revision_cannot_be_compared(member: Member) -> None:
     for _ in range(5):
         member.put(b"a")
     member.compact(4, physical=True)
-    with pytest.raises(CallFailed) as refused:
-        ask(member, differences=explore.Differences(prefix=True, since=3))
-    assert refused.value.error is errors.COMPACTED
-    with pytest.raises(CallFailed) as refused:
-        ask(member, differences=explore.Differences(prefix=True, since=99))
-    assert refused.value.error is errors.FUTURE_REV
+    fails(errors.COMPACTED, ask, member, differences=explore.Differences(prefix=True, since=3))
+    fails(errors.FUTURE_REV, ask, member, differences=explore.Differences(prefix=True, since=99))
 
 
 def test_grants_list_the_permissions_of_a_user(member: Member) -> None:

@@ -11,12 +11,11 @@ from quorate.proto import auth_pb2, rpc_pb2
 from quorate.storage.machine.apply import EXPIRE, UnknownCommand
 from quorate.storage.machine.headers import MALFORMED, failed
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, Origin, chunks_of, pack_chunk, pack_command
 from quorate.wire.requests import PUT_COST_BYTES, check_txn, txn_cost
+from tests.refusals import fails
 from tests.storage.member import CLUSTER_ID, MEMBER_ID, ORIGIN, Member
-from tests.storage.refusals import fails
 
 ABSENT = rpc_pb2.Compare(key=b"absent", target=rpc_pb2.Compare.VERSION, version=1)  # this compare is false
 
@@ -376,7 +375,5 @@ def test_a_nested_put_counts_towards_the_quota(member: Member, branch: str, dept
     assert txn_cost(request) == PUT_COST_BYTES + 101
     alarm = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.ACTIVATE, alarm=rpc_pb2.NOSPACE, memberID=MEMBER_ID)
     member.apply(Op.ALARM, alarm)
-    with pytest.raises(CallFailed) as failed:
-        member.apply(Op.TXN, request)
-    assert failed.value.error == errors.NO_SPACE
+    fails(errors.NO_SPACE, member.apply, Op.TXN, request)
     assert member.range(b"k").count == 0

@@ -12,8 +12,8 @@ from quorate.wire.errors import EtcdError
 from quorate.wire.identity import NODE, UNCHECKED, Caller, Need, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, pack_command
 from quorate.wire.requests import plain_put_end, plain_range_key
+from tests.refusals import fails
 from tests.storage.guarded import Guarded
-from tests.storage.refusals import fails
 
 
 def plain_put_key(body: bytes) -> bytes:

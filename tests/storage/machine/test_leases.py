@@ -16,8 +16,8 @@ from quorate.storage.mvcc.auto_compaction import policy
 from quorate.storage.proposer import Proposer
 from quorate.wire import errors
 from quorate.wire.messages import Op, commands_of
+from tests.refusals import fails
 from tests.storage.member import Member
-from tests.storage.refusals import fails
 
 
 def grant(member: Member, lease_id: int, ttl: int) -> rpc_pb2.LeaseGrantResponse:

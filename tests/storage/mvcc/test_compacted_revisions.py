@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed
 from quorate.wire.messages import Op
+from tests.refusals import error_of, fails
 from tests.storage.member import Member
 
 
@@ -51,9 +49,7 @@ def test_a_transaction_that_reads_a_compacted_revision_changes_nothing(member: M
     member.apply(Op.COMPACT, rpc_pb2.CompactionRequest(revision=last))
     write = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"half", value=b"done"))
     past = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"k", revision=last - 1))
-    with pytest.raises(CallFailed) as failed:
-        member.apply(Op.TXN, rpc_pb2.TxnRequest(success=[write, past]))
-    assert failed.value.error == errors.COMPACTED
+    fails(errors.COMPACTED, member.apply, Op.TXN, rpc_pb2.TxnRequest(success=[write, past]))
     answer = member.ask(Op.RANGE, rpc_pb2.RangeRequest(key=b"half"))
     assert (answer.header.revision, answer.count) == (last, 0)
 
@@ -72,11 +68,6 @@ def test_members_agree_on_such_a_transaction_despite_unequal_compactions(member:
     for revision, refusal in ((last - 1, errors.COMPACTED), (last + 1, errors.FUTURE_REV), (last, None)):
         past = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"k", revision=revision))
         for one in (member, other):
-            found = None
-            try:
-                one.apply(Op.TXN, rpc_pb2.TxnRequest(success=[write, past]))
-            except CallFailed as failed:
-                found = failed.error
-            assert found == refusal
+            assert error_of(one.apply, Op.TXN, rpc_pb2.TxnRequest(success=[write, past])) == refusal
     hashes = [one.ask(Op.HASH_KV, rpc_pb2.HashKVRequest(revision=last + 1)).hash for one in (member, other)]
     assert hashes[0] == hashes[1]
