@@ -301,8 +301,7 @@ async def test_health_check_knows_the_empty_name_only() -> None:
 
 async def test_http11_on_the_same_port_reaches_the_application() -> None:
     async with worker() as w:
-        host, port = w.address.split(":")
-        reader, writer = await asyncio.open_connection(host, int(port))
+        reader, writer = await asyncio.open_connection(*w.host_and_port)
         for piece in (b"G", b"ET / HTTP/1.1\r\n", b"Host: x\r\nConnection: close\r\n\r\n"):
             writer.write(piece)
             await writer.drain()
@@ -353,8 +352,7 @@ async def test_a_client_that_never_reads_delays_no_other_and_uses_little_memory(
 
 async def stranger(w: Worker) -> asyncio.StreamWriter:
     """Open a connection that never reads."""
-    host, port = w.address.split(":")
-    _, writer = await asyncio.open_connection(host, int(port), limit=1)
+    _, writer = await asyncio.open_connection(*w.host_and_port, limit=1)
     return writer
 
 

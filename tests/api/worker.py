@@ -61,6 +61,11 @@ class Worker:
     server: GrpcServer
     address: str
 
+    @property
+    def host_and_port(self) -> tuple[str, int]:
+        host, _, port = self.address.rpartition(":")
+        return host, int(port)
+
     def channel(self, **options: int) -> grpc.aio.Channel:
         return grpc.aio.insecure_channel(self.address, options=[(f"grpc.{k}", v) for k, v in options.items()])
 

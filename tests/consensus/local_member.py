@@ -12,11 +12,11 @@ from harness.fakes.neighbours import Applied, FakeApi, NoNetwork
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.member import Host, LocalMember
 from quorate.consensus.start import bootstrap
-from quorate.consensus.start.member_list import Known
 from quorate.node.settings.config import Config
 from quorate.wire.messages import Op as CommandOp
 from quorate.wire.messages import Part, pack_command
 from quorate.wire.sockets import Address, Endpoint
+from tests.consensus.start.starts import nobody
 
 SEGMENT_BYTES = 256 * 1024
 HOST = Host()
@@ -30,10 +30,6 @@ def config_for(tmp_path: Path, **settings: Any) -> Config:
         unsafe_no_fsync=True,
         **({"election_timeout": 50} | settings),
     )
-
-
-def nobody(_url: str, _timeout: float) -> Known:
-    raise OSError("nobody there")
 
 
 @asynccontextmanager

@@ -136,8 +136,7 @@ class World:
         main = member.state.store.revision + 1 << MAIN_SHIFT
         compacted = member.state.store.compact_revision
         assert recovered.state.store.revision == member.state.store.revision, f"seed {self.seed}"
-        while recovered.compaction.is_due:
-            recovered.compaction.advance()
+        recovered.finish_compaction()
         recovered.state.commit()
         assert self.whole_hash == hash_kv(self.copy, compacted, main), f"seed {self.seed}, image {self.images}"
         recovered.close()

@@ -120,8 +120,7 @@ def recovered_hash(path: Path, log: list[bytes]) -> int:
     member = Member.__new__(Member)
     member.path, member.quota_bytes, member.term, member.now, member.log = path, None, 3, 1000.0, log
     member.open()
-    while member.compaction.is_due:
-        member.compaction.advance()
+    member.finish_compaction()
     member.state.commit()
     store = member.state.store
     found = hash_kv(path, store.compact_revision, store.revision + 1 << MAIN_SHIFT)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing
@@ -31,10 +30,5 @@ def other(tmp_path: Path) -> Iterator[Member]:
 @pytest.fixture
 def ring(monkeypatch: pytest.MonkeyPatch) -> Iterator[Ring]:
     monkeypatch.setattr(commits, "COMMIT_S", 0.02)  # many tests wait for a commit
-    directory = Path(tempfile.mkdtemp())
-    made = Ring(directory)
-    try:
+    with tempfile.TemporaryDirectory() as directory, closing(Ring(Path(directory))) as made:
         yield made
-    finally:
-        made.close()
-        shutil.rmtree(directory)

@@ -122,9 +122,13 @@ class Member:
     def compact(self, revision: int, physical: bool = False) -> rpc_pb2.CompactionResponse:
         request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
         response: rpc_pb2.CompactionResponse = self.apply(Op.COMPACT, request)
-        while physical and self.compaction.is_due:
-            self.compaction.advance()
+        if physical:
+            self.finish_compaction()
         return response
+
+    def finish_compaction(self) -> None:
+        while self.compaction.is_due:
+            self.compaction.advance()
 
     def _apply_entry(self, index: int) -> list[bytes]:
         self.state.begin_turn(self.now)

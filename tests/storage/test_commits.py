@@ -219,7 +219,6 @@ def test_a_compaction_that_a_full_disk_reverted_is_repeated(member: Member, is_w
         member.state.commit()
     assert member.compaction.is_due
     execute("PRAGMA max_page_count = 1000000")
-    while member.compaction.is_due:
-        member.compaction.advance()
+    member.finish_compaction()
     member.state.commit()
     assert (2,) == execute("SELECT count(*) FROM history WHERE key = ?", (b"k",)).fetchone()

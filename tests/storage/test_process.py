@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import random
-import shutil
 import signal
 import subprocess
 import sys
@@ -37,10 +36,9 @@ from quorate.wire.messages import (
     unpack_results,
 )
 from quorate.wire.sockets import Address
-from tests.storage.ring import Neighbour
+from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Neighbour
 from tests.storage.twin import Twin
 
-CLUSTER_ID, MEMBER_ID = 11, 22
 OPS: dict[type, int] = {
     rpc_pb2.PutRequest: Op.PUT,
     rpc_pb2.DeleteRangeRequest: Op.DELETE_RANGE,
@@ -123,13 +121,8 @@ class Process:
 
 @pytest.fixture
 def process() -> Iterator[Process]:
-    directory = Path(tempfile.mkdtemp())
-    made = Process(directory)
-    try:
+    with tempfile.TemporaryDirectory() as directory, closing(Process(Path(directory))) as made:
         yield made
-    finally:
-        made.close()
-        shutil.rmtree(directory)
 
 
 def random_requests(dice: random.Random, revision: int) -> list[Any]:

@@ -12,6 +12,7 @@ from quorate.watch.groups import Fan, Group, Stream, Worker
 from quorate.watch.ranges import LENGTHS_MAX, Ranges
 from quorate.wire.ranges import OPEN_END, prefix_end
 from quorate.wire.watching import HANDLE_BYTES
+from tests.watch.world import within
 
 KEYS = st.binary(min_size=1, max_size=4).map(lambda raw: bytes(b"\x00\x01ab\xff"[byte % 5] for byte in raw))
 
@@ -30,12 +31,6 @@ def ranges(draw: st.DrawFn) -> tuple[bytes, bytes]:
     return (key, other) if key < other else (other, key) if key != OPEN_END else (key, other)
 
 
-def contains(key: bytes, range_end: bytes, wanted: bytes) -> bool:
-    if not range_end:
-        return wanted == key
-    return key <= wanted and (range_end == OPEN_END or wanted < range_end)
-
-
 @given(st.lists(st.tuples(ranges(), st.booleans())), st.lists(KEYS, max_size=20))
 def test_a_key_is_found_in_exactly_the_ranges_that_contain_it(
     steps: list[tuple[tuple[bytes, bytes], bool]], keys: list[bytes]
@@ -49,7 +44,7 @@ def test_a_key_is_found_in_exactly_the_ranges_that_contain_it(
         found.add(key, range_end, number)
         twin[number] = key, range_end
         for wanted in (*keys, key):
-            assert sorted(found.match(wanted)) == [n for n, (k, e) in twin.items() if contains(k, e, wanted)]
+            assert sorted(found.match(wanted)) == [n for n, (k, e) in twin.items() if within(k, e, wanted)]
     for number, (key, range_end) in twin.items():
         found.remove(key, range_end, number)
     assert not found

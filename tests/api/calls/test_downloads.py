@@ -100,8 +100,7 @@ class Transfer:
 @contextlib.asynccontextmanager
 async def transfer(user: str = "") -> AsyncIterator[Transfer]:
     async with worker(limits=Limits(send_high_bytes=100_000, send_low_bytes=20_000), request_timeout_s=30) as door:
-        host, _, port = door.address.rpartition(":")
-        reader, writer = await asyncio.open_connection(host, int(port))
+        reader, writer = await asyncio.open_connection(*door.host_and_port)
         made = Transfer(door, writer)
         made.client.initiate_connection()
         listening = asyncio.ensure_future(made.listen(reader))

@@ -24,10 +24,11 @@ def asked(door: Worker) -> int:
     return sum(op == Op.TOKEN for _, op in door.fake.seen)
 
 
-async def guarded(door: Worker) -> None:
+async def guarded(door: Worker, callers: Callers | None = None) -> None:
+    """Enable auth with a token of alice, and wait until the worker's callers, or the given ones, know it."""
     door.fake.tokens["abc.7"] = "alice"
     door.fake.say_auth(True, 5)
-    await until(lambda: door.calls.callers.state.enabled)
+    await until(lambda: (callers or door.calls.callers).state.enabled)
 
 
 async def test_a_token_is_resolved_once_and_its_identity_precedes_every_command() -> None:
@@ -135,7 +136,7 @@ class Timers:
 async def test_a_token_in_use_is_refreshed_and_one_at_rest_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
     async with worker() as door:
         callers = Callers(door.ring, token_ttl_s=80.0)
-        await guarded_callers(door, callers)
+        await guarded(door, callers)
         timers = Timers(door, monkeypatch)
         context = Context({"token": "abc.7"})
         assert await identify(callers, context) is None
@@ -154,7 +155,7 @@ async def test_a_token_in_use_is_refreshed_and_one_at_rest_is_forgotten(monkeypa
 async def test_a_cached_token_is_rejected_soon_after_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
     async with worker() as door:
         callers = Callers(door.ring, token_ttl_s=80.0)
-        await guarded_callers(door, callers)
+        await guarded(door, callers)
         timers = Timers(door, monkeypatch)
         context = Context({"token": "abc.7"})
         await identify(callers, context)
@@ -163,12 +164,6 @@ async def test_a_cached_token_is_rejected_soon_after_its_end(monkeypatch: pytest
         timers.end()
         await until(lambda: callers.epoch == known + 2)  # the elapsed time, and the refusal
         assert await identify(callers, context) == errors.INVALID_AUTH_TOKEN
-
-
-async def guarded_callers(door: Worker, callers: Callers) -> None:
-    door.fake.tokens["abc.7"] = "alice"
-    door.fake.say_auth(True, 5)
-    await until(lambda: callers.state.enabled)
 
 
 class Verifier:
@@ -188,7 +183,7 @@ async def test_a_jwt_is_verified_here_once_and_keeps_the_revision_of_its_login()
     async with worker() as door:
         verifier = Verifier()
         callers = Callers(door.ring, verifier)
-        await guarded_callers(door, callers)
+        await guarded(door, callers)
         for context in (Context({"token": "jwt"}), Context({"authorization": "Bearer jwt"})):
             assert await identify(callers, context) is None
             assert context.identity == Caller("alice", 3).pack()
@@ -218,7 +213,7 @@ async def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
 async def test_a_certificate_does_not_replace_an_invalid_token(name: str, token: str, signed: bool) -> None:
     async with worker() as door:
         callers = Callers(door.ring, Verifier() if signed else None)
-        await guarded_callers(door, callers)
+        await guarded(door, callers)
         for _ in range(2):
             answer = await identify(callers, Context({name: token}, common_name="root"))
             assert answer == errors.INVALID_AUTH_TOKEN

@@ -99,12 +99,8 @@ def test_invalid_signed_claims_are_rejected(tmp_path: Path, claims: bytes) -> No
 def test_an_invalid_header_is_rejected(tmp_path: Path, header: bytes) -> None:
     (tmp_path / "secret").write_bytes(b"s" * 32)
     issuer = JsonWebTokens(JwtSettings("HS256", "", str(tmp_path / "secret")))
-    fails(
-        errors.INVALID_AUTH_TOKEN,
-        issuer.verify,
-        base64.urlsafe_b64encode(header).decode().rstrip("=") + ".e30.AAAA",
-        NOW,
-    )
+    token = base64.urlsafe_b64encode(header).decode().rstrip("=") + ".e30.AAAA"
+    fails(errors.INVALID_AUTH_TOKEN, issuer.verify, token, NOW)
 
 
 @pytest.mark.parametrize("text", ["simple", ""])

@@ -62,15 +62,18 @@ CONNECTION_ERRORS: dict[str, tuple[bytes, int]] = {
 }
 
 
+def goaway_code(client: RawClient) -> int | None:
+    answer = client.goaway()
+    return answer and answer[0]
+
+
 @pytest.mark.parametrize("name", CONNECTION_ERRORS)
 def test_connection_error_ends_in_goaway(name: str) -> None:
     data, error_code = CONNECTION_ERRORS[name]
     client = RawClient()
     assert [event[0] for event in client.give(client.call(1, b"x"))] == [CALL]
     client.give(data)
-    answer = client.goaway()
-    assert answer is not None
-    assert answer[0] == error_code
+    assert goaway_code(client) == error_code
     assert client.server.closed
     assert client.give(client.call(9, b"x")) == []
 
@@ -100,10 +103,9 @@ def test_a_flood_is_answered_with_enhance_your_calm(name: str) -> None:
         client.give(make(number))
         if client.server.closed:
             break
-    answer = client.goaway()
-    assert answer is not None
-    assert answer[0] == frames.ENHANCE_YOUR_CALM
-    assert answer[1].startswith(text)
+    code, reason = client.goaway()
+    assert code == frames.ENHANCE_YOUR_CALM
+    assert reason.startswith(text)
 
 
 def test_a_continuation_flood_is_answered_with_enhance_your_calm() -> None:
@@ -111,9 +113,7 @@ def test_a_continuation_flood_is_answered_with_enhance_your_calm() -> None:
     client.give(frame(frames.HEADERS, 0, 1, b""))
     for _ in range(100):
         client.give(frame(frames.CONTINUATION, 0, 1, b"\x00\x01a\x01b"))
-    answer = client.goaway()
-    assert answer is not None
-    assert answer[0] == frames.ENHANCE_YOUR_CALM
+    assert goaway_code(client) == frames.ENHANCE_YOUR_CALM
 
 
 def test_steady_use_of_control_frames_is_not_a_flood() -> None:
@@ -129,9 +129,7 @@ def test_steady_use_of_control_frames_is_not_a_flood() -> None:
 def test_header_list_far_over_the_limit_ends_the_connection() -> None:
     client = RawClient(Limits(header_list_bytes_max=1_000))
     client.give(client.headers(1, request_headers(PUT, ("a", "x" * 5_000))))
-    answer = client.goaway()
-    assert answer is not None
-    assert answer[0] == frames.ENHANCE_YOUR_CALM
+    assert goaway_code(client) == frames.ENHANCE_YOUR_CALM
 
 
 STREAM_ERRORS: dict[str, tuple[HeaderList, int]] = {
@@ -249,9 +247,7 @@ def test_headers_on_a_closed_stream_end_the_connection() -> None:
     client.server.sender.respond(1, b"y")
     client.take()
     client.give(client.headers(1, request_headers()))
-    answer = client.goaway()
-    assert answer is not None
-    assert answer[0] == frames.STREAM_CLOSED
+    assert goaway_code(client) == frames.STREAM_CLOSED
 
 
 def test_late_frames_of_a_stream_that_we_ended_are_ignored() -> None:
@@ -289,9 +285,7 @@ def test_wrong_preface_ends_the_connection_at_once() -> None:
 def test_first_frame_has_to_be_settings() -> None:
     client = RawClient(greeted=False)
     client.give(frames.PREFACE + frame(frames.PING, 0, 0, b"12345678"))
-    answer = client.goaway()
-    assert answer is not None
-    assert answer[0] == frames.PROTOCOL_ERROR
+    assert goaway_code(client) == frames.PROTOCOL_ERROR
 
 
 def test_ping_is_answered_with_its_content() -> None:

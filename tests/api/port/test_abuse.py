@@ -31,8 +31,7 @@ POST_RANGE = floods.call_head(b"/etcdserverpb.KV/Range")
 @contextlib.asynccontextmanager
 async def raw(door: Worker) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     """Open a socket for arbitrary octets."""
-    host, _, port = door.address.rpartition(":")
-    reader, writer = await asyncio.open_connection(host, int(port))
+    reader, writer = await asyncio.open_connection(*door.host_and_port)
     try:
         yield reader, writer
     finally:

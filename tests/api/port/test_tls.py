@@ -52,8 +52,7 @@ def channel(w: Worker, authority: Authority, cert: str = "", key: str = "") -> g
 
 
 def dial(w: Worker, context: ssl.SSLContext) -> ssl.SSLSocket:
-    host, _, port = w.address.rpartition(":")
-    connection = socket.create_connection((host, int(port)), timeout=20)
+    connection = socket.create_connection(w.host_and_port, timeout=20)
     try:
         return context.wrap_socket(connection, server_hostname="localhost")
     except BaseException:
@@ -196,8 +195,7 @@ async def test_a_connection_without_tls_is_rejected_with_one_log_line(
     authority: Authority, said: bytes, answer: bytes | None, caplog: pytest.LogCaptureFixture
 ) -> None:
     def say(w: Worker) -> bytes:
-        host, _, port = w.address.rpartition(":")
-        with socket.create_connection((host, int(port)), timeout=20) as connection:
+        with socket.create_connection(w.host_and_port, timeout=20) as connection:
             connection.sendall(said)
             heard = b""
             with contextlib.suppress(ConnectionResetError):
@@ -221,8 +219,7 @@ async def test_a_client_without_a_handshake_is_disconnected(
     monkeypatch.setattr(encrypted, "HANDSHAKE_TIMEOUT_S", 0.05)
     caplog.set_level(logging.WARNING, "quorate")
     async with worker(tls=make_port(authority)) as w:
-        host, _, number = w.address.rpartition(":")
-        reader, writer = await asyncio.open_connection(host, int(number))
+        reader, writer = await asyncio.open_connection(*w.host_and_port)
         assert await reader.read() == b""
         writer.close()
     assert causes(caplog) == ["tls: handshake timeout"]
@@ -235,10 +232,9 @@ async def test_the_oldest_pending_handshake_is_dropped_for_a_new_client(
     port = make_port(authority)
 
     async with worker(tls=port) as w:
-        host, _, number = w.address.rpartition(":")
         silent = []
         for count in (1, 2):
-            silent.append(await asyncio.open_connection(host, int(number)))
+            silent.append(await asyncio.open_connection(*w.host_and_port))
             await until(lambda count=count: len(port.handshakes) == count)  # type: ignore[misc]
         async with channel(w, authority) as one:
             await put(one, b"k", b"v")

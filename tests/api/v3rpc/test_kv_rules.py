@@ -15,7 +15,7 @@ from quorate.proto.rpc_pb2 import (
     TxnRequest,
 )
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import EtcdError
 from quorate.wire.requests import (
     check_put,
     check_range,
@@ -25,7 +25,7 @@ from quorate.wire.requests import (
     is_read_only,
     txn_cost,
 )
-from tests.refusals import fails
+from tests.refusals import error_of, fails
 
 
 def put(key: bytes) -> RequestOp:
@@ -42,14 +42,6 @@ def get(key: bytes, *, serializable: bool = False) -> RequestOp:
 
 def txn(success: list[RequestOp], failure: list[RequestOp] | None = None) -> RequestOp:
     return RequestOp(request_txn=TxnRequest(success=success, failure=failure or []))
-
-
-def error_of(request: TxnRequest, ops_max: int = 128) -> EtcdError | None:
-    try:
-        check_txn(request, ops_max)
-    except CallFailed as failed:
-        return failed.error
-    return None
 
 
 @pytest.mark.parametrize(
@@ -121,21 +113,21 @@ TXNS: dict[str, tuple[TxnRequest, EtcdError | None]] = {
 @pytest.mark.parametrize("name", TXNS)
 def test_transactions_are_checked_as_by_etcd(name: str) -> None:
     request, error = TXNS[name]
-    assert error_of(request) == error
+    assert error_of(check_txn, request, 128) == error
 
 
 def test_longest_list_of_a_txn_is_limited() -> None:
     three = [get(b"a")] * 3
-    assert error_of(TxnRequest(success=three), 3) is None
-    assert error_of(TxnRequest(success=three), 2) == errors.TOO_MANY_OPS
-    assert error_of(TxnRequest(failure=three), 2) == errors.TOO_MANY_OPS
-    assert error_of(TxnRequest(compare=[Compare(key=b"a")] * 3), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(success=three), 3) is None
+    assert error_of(check_txn, TxnRequest(success=three), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(failure=three), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(compare=[Compare(key=b"a")] * 3), 2) == errors.TOO_MANY_OPS
 
 
 def test_a_nested_transaction_shares_its_parents_limit() -> None:
     nested = TxnRequest(success=[txn([get(b"a"), get(b"b")])])
-    assert error_of(nested, 3) is None
-    assert error_of(nested, 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, nested, 3) is None
+    assert error_of(check_txn, nested, 2) == errors.TOO_MANY_OPS
 
 
 def test_a_nested_transaction_costs_what_is_in_it() -> None:
@@ -146,7 +138,7 @@ def test_a_nested_transaction_costs_what_is_in_it() -> None:
 
 
 def test_too_many_ops_is_found_before_other_faults() -> None:
-    assert error_of(TxnRequest(compare=[Compare()], success=[put(b"")] * 3), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(compare=[Compare()], success=[put(b"")] * 3), 2) == errors.TOO_MANY_OPS
 
 
 def test_read_only_and_serializable_are_distinguished() -> None:

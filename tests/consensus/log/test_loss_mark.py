@@ -18,7 +18,8 @@ from quorate.consensus.recovery.replacement import Claim, Grant
 from quorate.consensus.start import bootstrap
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from tests.consensus.local_member import SEGMENT_BYTES, config_for, member, nobody
+from tests.consensus.local_member import SEGMENT_BYTES, config_for, member
+from tests.consensus.start.starts import nobody
 
 TWO = "default=http://localhost:2380,other=http://localhost:1"
 

@@ -28,6 +28,12 @@ def crash(wal: Wal) -> None:
     wal.abandon()
 
 
+def restarted(wal: Wal, directory: Path) -> Wal:
+    """The log as the next start finds it after a crash."""
+    crash(wal)
+    return recover(directory)
+
+
 def test_a_segment_is_filled_with_zeros_unless_the_last_one_had_large_batches(tmp_path: Path, monkeypatch) -> None:
     filled: list[int] = []
     write_zeros = SegmentStore._write_zeros
@@ -59,8 +65,7 @@ def test_a_restart_finds_entries_and_hard_state(tmp_path: Path) -> None:
     wal.append(entries(1, 3), HardState(1, 9, 0))
     wal.append([], HardState(2, 5, 3))
     wal.append(entries(4, 4, term=2), HardState(2, 5, 3))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert entries(1, 3) + entries(4, 4, term=2) == content(wal)
     assert (HardState(2, 5, 3), 7, 9) == (wal.hard_state, wal.cluster_id, wal.member_id)
     wal.append(entries(5, 5, term=2), HardState(2, 5, 4))
@@ -113,8 +118,7 @@ def test_a_replaced_tail_stays_replaced_across_segments(tmp_path: Path) -> None:
     wal.append(entries(3, 4, term=2), HardState(2, 9, 0))
     expected = entries(1, 2, size=8000) + entries(3, 4, term=2)
     assert expected == content(wal)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert expected == content(wal)
     assert 2 == wal.term(4)
     crash(wal)
@@ -131,8 +135,7 @@ def test_whole_segments_are_dropped_and_the_log_begins_later(tmp_path: Path) -> 
     assert len(segment_paths(tmp_path)) < count
     assert 1 == wal.term(first - 1)
     assert entries(first, 99, size=8000) == content(wal)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert (first, 99) == (wal.first_index(), wal.last_index)
     assert entries(first, 99, size=8000) == content(wal)
     crash(wal)
@@ -142,16 +145,13 @@ def test_an_empty_new_segment_does_not_lose_term_and_vote(tmp_path: Path) -> Non
     wal = create(tmp_path)
     wal.append(entries(1, 5), HardState(3, 9, 5))
     wal._switch(wal._positions.last())  # then a crash before the first batch of the segment
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     wal.compact(5)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert HardState(3, 9, 5) == wal.hard_state
     wal.append(entries(6, 6, term=3), HardState(3, 9, 5))
     wal.compact(5)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert (6, HardState(3, 9, 5)) == (wal.first_index(), wal.hard_state)
     crash(wal)
 
@@ -183,8 +183,7 @@ def test_a_reset_log_continues_after_the_snapshot(tmp_path: Path) -> None:
     wal.reset(1000, 4, HardState(4, 0, 1000))
     assert (1001, 1000, 4) == (wal.first_index(), wal.last_index, wal.term(1000))
     wal.append(entries(1001, 1002, term=4), HardState(4, 0, 1000))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert entries(1001, 1002, term=4) == content(wal)
     assert HardState(4, 0, 1000) == wal.hard_state
     crash(wal)
@@ -240,8 +239,7 @@ def test_recovery_returns_the_entries_of_the_requested_kinds(tmp_path: Path) -> 
     conf = Entry(2, 1, int(EntryKind.CONF), b"first")
     wal.append([*entries(1, 1), conf, Entry(3, 1, int(EntryKind.CONF), b"replaced")], HardState(1, 9, 0))
     wal.append(entries(3, 3, term=2), HardState(2, 9, 0))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert [conf] == wal.recovered
     crash(wal)
 
@@ -269,8 +267,7 @@ def test_a_torn_last_write_is_cut_off_and_the_log_continues(tmp_path: Path) -> N
         wal = recover(tmp_path)
         assert entries(1, 3) == content(wal)[:3]
         wal.append(entries(wal.last_index + 1, wal.last_index + 1), HardState(1, 9, 0))
-        crash(wal)
-    wal = recover(tmp_path)
+        wal = restarted(wal, tmp_path)
     assert 5 == wal.last_index
     crash(wal)
 
@@ -410,8 +407,7 @@ def test_an_entry_larger_than_a_segment_is_kept(tmp_path: Path) -> None:
     big = entries(1, 1, size=3 * SEGMENT_BYTES)
     wal.append(big, HardState(1, 9, 0))
     wal.append(entries(2, 2), HardState(1, 9, 0))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert big + entries(2, 2) == content(wal)
     crash(wal)
 
@@ -441,8 +437,7 @@ def test_a_full_disk_rejects_entries_but_not_votes(tmp_path: Path, monkeypatch: 
     wal._store.close()
     assert wal.has_space()
     wal.append(entries(index + 1, index + 1), HardState(2, 5, 0))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert (index + 1, HardState(2, 5, 0)) == (wal.last_index, wal.hard_state)
     crash(wal)
 

@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 from quorate.consensus.raft.confchange import ConfHistory, decode, encode, enter, leave
 from quorate.consensus.raft.messages import ConfChange, ConfChangeKind, ConfState, Refusal
 from quorate.consensus.raft.quorum import VoteResult, agreed_value, vote_result
+from tests.consensus.raft.cores import THREE
 
 ADD, LEARN, REMOVE = ConfChangeKind.ADD_VOTER, ConfChangeKind.ADD_LEARNER, ConfChangeKind.REMOVE
 IDS = st.lists(st.integers(1, 2**64 - 1), unique=True, max_size=6).map(lambda ids: tuple(sorted(ids)))
-THREE = ConfState((1, 2, 3))
 MEMBERS = st.integers(1, 7)
 VOTERS = st.sets(MEMBERS, max_size=7).map(lambda ids: tuple(sorted(ids)))
 CONFS = st.builds(ConfState, voters=VOTERS.filter(bool), outgoing=VOTERS)

@@ -8,13 +8,9 @@ from hypothesis import strategies as st
 from quorate.consensus.raft.durability import Durability
 from quorate.consensus.raft.log import RaftLog
 from quorate.consensus.raft.messages import Entry, EntryKind, TimeoutNow
-from tests.consensus.raft.cores import ListStorage
+from tests.consensus.raft.cores import ListStorage, entries_of
 
 MESSAGE = TimeoutNow(1, 2, 3)
-
-
-def make_entries(terms: list[int], first: int = 1) -> list[Entry]:
-    return [Entry(first + position, term, EntryKind.BATCH, b"%d" % term) for position, term in enumerate(terms)]
 
 
 TERMS = st.lists(st.integers(1, 5), min_size=1, max_size=12).map(sorted)
@@ -22,7 +18,7 @@ TERMS = st.lists(st.integers(1, 5), min_size=1, max_size=12).map(sorted)
 
 @given(TERMS, st.data())
 def test_terms_and_entries_are_equal_in_cache_and_storage(terms: list[int], data: st.DataObject) -> None:
-    entries = make_entries(terms)
+    entries = entries_of(terms)
     cached = data.draw(st.integers(0, len(entries)))
     base = data.draw(st.integers(0, cached))
     storage = ListStorage(entries, base)
@@ -38,7 +34,7 @@ def test_terms_and_entries_are_equal_in_cache_and_storage(terms: list[int], data
 
 @given(TERMS, st.integers(0, 14), st.integers(0, 6), st.data())
 def test_the_hint_is_the_last_index_of_the_term(terms: list[int], index: int, term: int, data: st.DataObject) -> None:
-    entries = make_entries(terms)
+    entries = entries_of(terms)
     cached = data.draw(st.integers(0, len(entries)))
     storage = ListStorage(entries)
     log = RaftLog(storage, cached, storage.term(cached), entries[cached:])
@@ -49,9 +45,9 @@ def test_the_hint_is_the_last_index_of_the_term(terms: list[int], index: int, te
 @given(TERMS, TERMS, st.integers(1, 10))
 def test_new_entries_start_at_the_first_difference(ours: list[int], theirs: list[int], first: int) -> None:
     first = min(first, len(ours) + 1)
-    log = RaftLog(None, 0, 0, make_entries(ours))
-    offered = make_entries(theirs, first)
-    have = {entry.index: entry.term for entry in make_entries(ours)}
+    log = RaftLog(None, 0, 0, entries_of(ours))
+    offered = entries_of(theirs, first)
+    have = {entry.index: entry.term for entry in entries_of(ours)}
     expected = next((p for p, e in enumerate(offered) if have.get(e.index) != e.term), len(offered))
     assert list(log.new_entries(offered)) == offered[expected:]
 
@@ -65,7 +61,7 @@ def test_size_limit_cuts_but_always_gives_one_entry() -> None:
 
 
 def test_compaction_keeps_the_term_before_the_cache() -> None:
-    log = RaftLog(None, 0, 0, make_entries([1, 1, 2, 3]))
+    log = RaftLog(None, 0, 0, entries_of([1, 1, 2, 3]))
     log.compact(3)
     assert (log.first_index(), log.term(3), log.term(2), log.last_index) == (4, 2, None, 4)
     log.compact(2)
@@ -73,13 +69,13 @@ def test_compaction_keeps_the_term_before_the_cache() -> None:
 
 
 def test_restore_drops_all_entries() -> None:
-    log = RaftLog(None, 0, 0, make_entries([1, 1]))
+    log = RaftLog(None, 0, 0, entries_of([1, 1]))
     log.restore(9, 4)
     assert (log.first_index(), log.last_index, log.last_term, log.term(9), log.term(2)) == (10, 9, 4, 4, None)
 
 
 def test_truncation_restores_the_previous_last_term() -> None:
-    log = RaftLog(None, 0, 0, make_entries([1, 2, 3]))
+    log = RaftLog(None, 0, 0, entries_of([1, 2, 3]))
     log.truncate(2)
     assert (log.last_index, log.last_term) == (1, 1)
     log.truncate(1)
@@ -87,7 +83,7 @@ def test_truncation_restores_the_previous_last_term() -> None:
 
 
 def test_the_old_log_is_not_read_during_the_write_of_a_snapshot() -> None:
-    entries = make_entries([1, 1, 2])
+    entries = entries_of([1, 1, 2])
     log = RaftLog(ListStorage(entries), 3, 2, [])
     log.restore(5, 3)
     assert (log.first_index(), log.last_index) == (6, 5)

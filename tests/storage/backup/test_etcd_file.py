@@ -59,8 +59,7 @@ def test_the_file_has_the_compact_revision(member: Member, tmp_path: Path) -> No
     member.compact(200)
     with BboltFile(written(member, tmp_path / "begun.db")) as file:
         assert (200, -1) == reader.compactions(file)
-    while member.compaction.is_due:
-        member.compaction.advance()
+    member.finish_compaction()
     path = written(member, tmp_path / "done.db")
     with BboltFile(path) as file:
         assert (200, 200) == reader.compactions(file)

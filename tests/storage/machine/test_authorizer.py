@@ -1,6 +1,7 @@
 """Permission checks of commands and questions: a caller's permissions at every place of the log."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -22,9 +23,8 @@ def plain_put_key(body: bytes) -> bytes:
 
 @pytest.fixture
 def member(tmp_path: Path) -> Iterator[Guarded]:
-    made = Guarded(tmp_path / "db")
-    yield made
-    made.close()
+    with closing(Guarded(tmp_path / "db")) as member:
+        yield member
 
 
 def test_a_revocation_applies_to_all_later_entries(member: Guarded) -> None:

@@ -62,8 +62,7 @@ def test_records_go_in_the_order_of_their_pages(member: Member, monkeypatch: pyt
         run_many(statement, taken)
 
     monkeypatch.setattr(database, "run_many", noted)
-    while member.compaction.is_due:
-        member.compaction.advance()
+    member.finish_compaction()
     assert sorted(deleted) == deleted
     assert KEYS == len(deleted) == member.compaction.records_dropped
     assert (KEYS,) == database.connection.execute("SELECT count(*) FROM history").fetchone()
@@ -97,8 +96,7 @@ def test_a_key_that_came_back_meanwhile_stays(tmp_path: Path, monkeypatch: pytes
     monkeypatch.setattr(compaction, "SLICE_S", 0.0)
     member.compaction.advance()  # both tombstones were scanned
     member.put(b"a", b"again")
-    while member.compaction.is_due:
-        member.compaction.advance()
+    member.finish_compaction()
     assert [b"a", b"z"] == [pair.key for pair in member.range(b"\0", b"\0").kvs]
     assert {b"a", b"z"} == set(member.state.store.index.newest)
     member.restart()

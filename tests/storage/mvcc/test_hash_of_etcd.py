@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import random
-import shutil
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -76,14 +76,9 @@ class Etcd:
 
 @pytest.fixture
 def etcd() -> Iterator[Etcd]:
-    directory = Path(tempfile.mkdtemp())
-    made = Etcd(directory)
-    try:
+    with tempfile.TemporaryDirectory() as directory, closing(Etcd(Path(directory))) as made:
         made.wait()
         yield made
-    finally:
-        made.close()
-        shutil.rmtree(directory)
 
 
 def test_the_hash_of_a_history_is_the_one_etcd_computes(etcd: Etcd, tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -29,9 +30,8 @@ PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
 @pytest.fixture
 def member(tmp_path: Path) -> Iterator[Member]:
-    member = member_of(tmp_path / "db")
-    yield member
-    member.close()
+    with closing(member_of(tmp_path / "db")) as member:
+        yield member
 
 
 def change(
@@ -190,8 +190,7 @@ def test_every_change_keeps_its_moment_until_compaction_deletes_it(seed: int, me
             target = dice.randint(max(1, member.state.store.compact_revision) + 1, after)
             root = Caller("root", member.state.auth.revision).pack() if seed % 2 else b""
             change(member, 0, Op.COMPACT, rpc_pb2.CompactionRequest(revision=target), root)
-            while member.compaction.is_due:
-                member.compaction.advance()
+            member.finish_compaction()
         if dice.random() < 0.1:
             stored = rows(member)
             records = member.state.database.connection.execute("SELECT id FROM history").fetchall()

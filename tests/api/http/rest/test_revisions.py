@@ -1,6 +1,7 @@
 """The revision at a time: storage finds the changes around a second, and api judges them."""
 
 import random
+from contextlib import closing
 from datetime import UTC, datetime
 
 import pytest
@@ -19,9 +20,8 @@ from tests.storage.v2.members import member_of
 
 @pytest.fixture
 def member(tmp_path):
-    member = member_of(tmp_path / "db")
-    yield member
-    member.close()
+    with closing(member_of(tmp_path / "db")) as member:
+        yield member
 
 
 def revision_at(member, unix_s):
@@ -35,8 +35,7 @@ def revision_at(member, unix_s):
 
 def compact(member, revision):
     change(member, 0, Op.COMPACT, rpc.CompactionRequest(revision=revision))
-    while member.compaction.is_due:
-        member.compaction.advance()
+    member.finish_compaction()
 
 
 def test_a_second_includes_all_its_changes(member):
