@@ -4,12 +4,12 @@ import os
 
 import pytest
 
-from tests.backup.world import World
+from tests.backup.world import BackupWorld
 
 
 @pytest.fixture
 def world(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _descriptor: None)
-    made = World(tmp_path)
+    made = BackupWorld(tmp_path)
     yield made
     made.close()

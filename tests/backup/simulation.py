@@ -27,7 +27,7 @@ from quorate.backup.shipping.writer import UNSEEN_MS
 from quorate.doctor.backup import of_backup
 from quorate.storage.backup import changes, restoration
 from quorate.storage.backup.changes import Source
-from tests.backup.world import TURN_S, World, key_file
+from tests.backup.world import TURN_S, BackupWorld, key_file
 
 SECONDS = 600
 RETENTION_S = 200
@@ -61,7 +61,7 @@ class Simulation:
     def __init__(self, seed, directory, faults=None):
         self.dice = dice = random.Random(seed)
         self.counts = Counter()
-        self.world = world = World(directory)
+        self.world = world = BackupWorld(directory)
         self.faults = faults or FAULTS
         if dice.random() < 0.4 or self.faults == [without_key]:
             world.keys = Keys(key_file(directory))

@@ -187,7 +187,7 @@ def content_of(database: Path):
     return revision, compact_revision, hashed, tables, attached, recorded
 
 
-class World:
+class BackupWorld:
     def __init__(self, directory: Path):
         self.directory = directory
         self.place = directory / "target"

@@ -4,11 +4,11 @@ import random
 
 from harness.chaos import backups
 from harness.checking.history import Change
-from tests.backup.world import World
+from tests.backup.world import BackupWorld
 
 
 def test_a_restore_that_differs_from_the_history_is_a_finding(tmp_path):
-    world = World(tmp_path)
+    world = BackupWorld(tmp_path)
     node = world.node("m1")
     world.run()
     log = [Change(node.member.put(key, b"v").header.revision, key, b"v") for key in (b"a", b"b")]

@@ -23,7 +23,7 @@ class Process:
         self.returncode = -9
 
 
-class Member:
+class KillableNode:
     name, began = "m0", 0.0
 
     def __init__(self):
@@ -43,7 +43,7 @@ class Member:
 
 @pytest.fixture
 def cluster(tmp_path):
-    return ChaosCluster(0, tmp_path, [Member()], Network(0), {}, {}, None)
+    return ChaosCluster(0, tmp_path, [KillableNode()], Network(0), {}, {}, None)
 
 
 def test_an_unexplained_end_is_a_finding_and_no_fault_can_disturb_the_restart(cluster):

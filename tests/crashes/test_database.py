@@ -52,7 +52,7 @@ def mixed(rng: random.Random, old: bytes, new: bytes, unit: int) -> bytes:
     return b"".join((new if yes else old)[i * unit : (i + 1) * unit] for i, yes in enumerate(chosen))
 
 
-class World:
+class RecordedMember:
     """A running member, and its files between two writes."""
 
     def __init__(self, directory: Path, seed: int) -> None:
@@ -151,9 +151,9 @@ def test_after_every_cut_the_log_leads_to_the_same_state() -> None:
     images, seed = 0, SEED * 1_000_000
     while images < IMAGES // SHARE:
         with scratch() as directory:
-            world = World(directory, seed)
-            world.run(IMAGES // SHARE - images)
-            images += world.images
+            recorded = RecordedMember(directory, seed)
+            recorded.run(IMAGES // SHARE - images)
+            images += recorded.images
         seed += 1
     print(f"{images} images from {seed - SEED * 1_000_000} runs")
 

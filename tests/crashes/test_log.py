@@ -47,7 +47,7 @@ class Model:
         return next((entry.term for entry in self.entries if entry.index == index), self.base_term)
 
 
-class World:
+class RecordedLog:
     """A running log on a recorded disk, and the check of its images."""
 
     def __init__(self, directory: Path, seed: int) -> None:
@@ -206,11 +206,11 @@ def test_a_power_cut_at_any_operation_loses_no_entry() -> None:
     seed = SEED * 1_000_000
     while images < IMAGES * 2 // 3:
         with scratch() as directory:
-            world = World(directory, seed)
-            world.per_operation = 4
-            world.images_max = IMAGES * 2 // 3 - images
-            world.run({})
-            images += world.images
+            recorded = RecordedLog(directory, seed)
+            recorded.per_operation = 4
+            recorded.images_max = IMAGES * 2 // 3 - images
+            recorded.run({})
+            images += recorded.images
         seed += 1
     print(f"{images} images from {seed - SEED * 1_000_000} runs")
 
@@ -244,8 +244,8 @@ def test_a_disk_failure_at_any_operation_loses_no_entry() -> None:
         number, error = 1 + failures // len(ERRORS) % 180, ERRORS[failures % len(ERRORS)]
         failures += 1
         with scratch() as directory:
-            world = World(directory, seed + failures // 360)
-            world.images_max, world.per_operation, world.quiet = 10, 2, True
-            world.run({number: error})
-            images += world.images
+            recorded = RecordedLog(directory, seed + failures // 360)
+            recorded.images_max, recorded.per_operation, recorded.quiet = 10, 2, True
+            recorded.run({number: error})
+            images += recorded.images
     print(f"{images} images after {failures} failures")

@@ -3,11 +3,11 @@
 import pytest
 
 from quorate.api.v3rpc.watch_stream import CROWD_MIN, MERGED_BYTES_MAX
-from tests.watch.world import Client, World
+from tests.watch.world import Client, WatchWorld
 
 
-def watching(watchers: int) -> tuple[World, Client]:
-    world = World()
+def watching(watchers: int) -> tuple[WatchWorld, Client]:
+    world = WatchWorld()
     client = world.client()
     for _ in range(watchers):
         client.create(b"k")
@@ -17,7 +17,7 @@ def watching(watchers: int) -> tuple[World, Client]:
     return world, client
 
 
-def put(world: World, times: int, value: bytes = b"v") -> None:
+def put(world: WatchWorld, times: int, value: bytes = b"v") -> None:
     for _ in range(times):
         world.store.txn([(b"k", value)])
         world.publish()

@@ -10,7 +10,7 @@ from quorate.proto import rpc_pb2
 from quorate.watch import catch_up
 from quorate.wire import errors
 from quorate.wire.watching import HistoryRead
-from tests.watch.world import Client, Store, World
+from tests.watch.world import Client, Store, WatchWorld
 
 SLICE_REVISIONS = 10
 BEHIND = 500  # revisions
@@ -29,16 +29,16 @@ class Measured(Store):
 
 
 @pytest.fixture
-def world(monkeypatch: pytest.MonkeyPatch) -> World:
+def world(monkeypatch: pytest.MonkeyPatch) -> WatchWorld:
     """A world in which a watcher is far behind if it lacks more than one slice."""
     monkeypatch.setattr(catch_up, "SLICE_REVISIONS_MAX", SLICE_REVISIONS)
     monkeypatch.setattr(catch_up, "NEAR_REVISIONS_MAX", SLICE_REVISIONS)
-    made = World(Random(1))
+    made = WatchWorld(Random(1))
     made.store = Measured()
     return made
 
 
-def put(world: World, key: bytes, times: int = 1) -> None:
+def put(world: WatchWorld, key: bytes, times: int = 1) -> None:
     for _ in range(times):
         world.store.txn([(key, b"%d" % world.store.revision)])
 
@@ -47,7 +47,7 @@ def revisions(client: Client, watch_id: int = 0) -> list[int]:
     return [event.kv.mod_revision for event in client.events(watch_id)]
 
 
-def test_the_backlog_of_a_watcher_is_read_once_and_in_slices(world: World) -> None:
+def test_the_backlog_of_a_watcher_is_read_once_and_in_slices(world: WatchWorld) -> None:
     """etcd #22264: the whole backlog was read again for every thousand delivered revisions."""
     assert isinstance(world.store, Measured)
     put(world, b"a", BEHIND)
@@ -63,7 +63,7 @@ def test_the_backlog_of_a_watcher_is_read_once_and_in_slices(world: World) -> No
     assert len(reads) <= BEHIND // SLICE_REVISIONS + 2
 
 
-def test_a_watcher_far_behind_does_not_delay_current_events(world: World) -> None:
+def test_a_watcher_far_behind_does_not_delay_current_events(world: WatchWorld) -> None:
     """etcd #22264: during the catch-up, no events could be delivered, and writes had to wait."""
     put(world, b"a", BEHIND)
     world.run()
@@ -85,7 +85,7 @@ def test_a_watcher_far_behind_does_not_delay_current_events(world: World) -> Non
     assert len(set(revisions(behind))) == BEHIND
 
 
-def test_watchers_that_share_a_slice_receive_their_own_events(world: World) -> None:
+def test_watchers_that_share_a_slice_receive_their_own_events(world: WatchWorld) -> None:
     """etcd #21443: events were reused in the next round of catch-up, which had to be reverted."""
     for number in range(BEHIND // 2):
         put(world, b"a")
@@ -128,7 +128,7 @@ def test_watchers_that_share_a_slice_receive_their_own_events(world: World) -> N
             assert client.events(number + 1) == wanted
 
 
-def test_a_watch_from_a_negative_revision_does_not_affect_others(world: World) -> None:
+def test_a_watch_from_a_negative_revision_does_not_affect_others(world: WatchWorld) -> None:
     """etcd #20707: a watcher from revision -1 cost other lagging watchers the events that they lacked."""
     put(world, b"a", BEHIND)
     world.publish()

@@ -12,7 +12,7 @@ import pytest
 from quorate.api.v3rpc import watch_stream
 from quorate.proto import kv_pb2
 from quorate.watch import broadcaster, catch_up, groups
-from tests.watch.world import Client, World, within
+from tests.watch.world import Client, WatchWorld, within
 
 KEYS = [b"a", b"aa", b"ab", b"b", b"ba", b"c", b"\xff"]
 RANGES = [
@@ -42,7 +42,7 @@ class Watcher:
     progress: list[int] = field(default_factory=list)
 
 
-def expected(world: World, watcher: Watcher, first: int) -> list[kv_pb2.Event]:
+def expected(world: WatchWorld, watcher: Watcher, first: int) -> list[kv_pb2.Event]:
     events = []
     for change in world.store.changes(first, world.store.revision):
         if within(watcher.key, watcher.range_end, change.event.kv.key) and change.event.type not in watcher.filters:
@@ -54,7 +54,7 @@ def expected(world: World, watcher: Watcher, first: int) -> list[kv_pb2.Event]:
     return events
 
 
-def check(world: World, watcher: Watcher) -> None:
+def check(world: WatchWorld, watcher: Watcher) -> None:
     """The nine properties: filter, ordered, unique, atomic, bookmarkable, resumable, reliable, prev_kv, is_create."""
     responses = watcher.client.of(watcher.watch_id)
     created = [response for response in responses if response.created]
@@ -106,12 +106,12 @@ def check_manual_progress(client: Client) -> None:
             assert response.events[0].kv.mod_revision > promised
 
 
-def change_store(world: World, random: Random) -> None:
+def change_store(world: WatchWorld, random: Random) -> None:
     keys = random.sample(KEYS, random.choice([1, 1, 1, 2, 4]))
     world.store.txn([(key, None if random.random() < 0.3 else b"%d" % world.store.revision) for key in keys])
 
 
-def watch_something(world: World, random: Random) -> Watcher:
+def watch_something(world: WatchWorld, random: Random) -> Watcher:
     client = random.choice(world.clients)
     key, range_end = random.choice(RANGES)
     revision = world.store.revision
@@ -154,7 +154,7 @@ def test_every_watcher_receives_exactly_its_history(seed: int, monkeypatch: pyte
     for module, limit, choices in LIMITS:
         if random.random() < 0.5:
             monkeypatch.setattr(module, limit, random.choice(choices))
-    world = World(random)
+    world = WatchWorld(random)
     for _ in range(random.choice([1, 2, 5])):
         world.client()
     watchers: list[Watcher] = []

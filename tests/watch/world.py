@@ -142,7 +142,7 @@ class Link:
 class Client:
     """A client with its watch requests and the received responses."""
 
-    world: World
+    world: WatchWorld
     responses: list[rpc_pb2.WatchResponse] = field(default_factory=list)
     room: int = 1 << 60  # bytes that it accepts before it blocks
 
@@ -204,7 +204,7 @@ def header(revision: int) -> bytes:
     ).SerializeToString()
 
 
-class World:
+class WatchWorld:
     """All parts together. `run` delivers until no message is on its way."""
 
     def __init__(self, random: Random | None = None) -> None:

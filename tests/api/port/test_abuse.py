@@ -22,7 +22,7 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.api.exchange import Exchange, post
 from tests.api.worker import Worker, failure, get, put, unary, worker
-from tests.watch.world import World
+from tests.watch.world import WatchWorld
 
 POST_PUT = floods.call_head(b"/etcdserverpb.KV/Put")
 POST_RANGE = floods.call_head(b"/etcdserverpb.KV/Range")
@@ -193,7 +193,7 @@ async def test_a_client_that_sends_requests_without_reading_is_disconnected(monk
 
 def test_endless_watchers_and_requests_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_stream, "PLACES_MAX", 100)
-    world = World()
+    world = WatchWorld()
     good, greedy = world.client(), world.client()
     world.run()
     good.create(b"k")
@@ -219,7 +219,7 @@ def test_endless_watchers_and_requests_are_rejected(monkeypatch: pytest.MonkeyPa
 @pytest.mark.parametrize("asks", ["progress", "what is refused", "and takes back"])
 def test_requests_of_a_client_that_reads_no_answers_are_rejected(monkeypatch: pytest.MonkeyPatch, asks: str) -> None:
     monkeypatch.setattr(watch_stream, "PLACES_MAX", 100)
-    world = World()
+    world = WatchWorld()
     good, greedy = world.client(), world.client()
     world.run()
     greedy.create(b"k", watch_id=7)

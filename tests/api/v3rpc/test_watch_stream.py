@@ -6,25 +6,25 @@ import pytest
 
 from quorate.api.v3rpc import watch_stream
 from quorate.proto import kv_pb2, rpc_pb2
-from tests.watch.world import Client, World
+from tests.watch.world import Client, WatchWorld
 
 NOPUT = rpc_pb2.WatchCreateRequest.NOPUT
 NODELETE = rpc_pb2.WatchCreateRequest.NODELETE
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def world() -> WatchWorld:
+    return WatchWorld()
 
 
 @pytest.fixture
-def client(world: World) -> Client:
+def client(world: WatchWorld) -> Client:
     client = world.client()
     world.run()
     return client
 
 
-def put(world: World, *keys: bytes) -> None:
+def put(world: WatchWorld, *keys: bytes) -> None:
     world.store.txn([(key, b"v") for key in keys])
     world.run()
 
@@ -33,7 +33,7 @@ def fields(response: rpc_pb2.WatchResponse) -> dict[str, object]:
     return {descriptor.name: value for descriptor, value in response.ListFields() if descriptor.name != "header"}
 
 
-def test_ids_are_counted_from_zero_and_skip_those_in_use(world: World, client: Client) -> None:
+def test_ids_are_counted_from_zero_and_skip_those_in_use(world: WatchWorld, client: Client) -> None:
     client.create(b"a")
     client.create(b"b", watch_id=1)
     client.create(b"c")
@@ -45,7 +45,7 @@ def test_ids_are_counted_from_zero_and_skip_those_in_use(world: World, client: C
 
 
 def test_permissions_of_few_watch_requests_are_checked_at_a_time(
-    world: World, client: Client, monkeypatch: pytest.MonkeyPatch
+    world: WatchWorld, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch_stream, "CHECKS_MAX", 3)
     for _ in range(10):
@@ -66,7 +66,7 @@ def test_permissions_of_few_watch_requests_are_checked_at_a_time(
     assert len([response for response in client.responses if response.events]) == 9
 
 
-def test_the_answer_carries_the_revision_that_was_current(world: World, client: Client) -> None:
+def test_the_answer_carries_the_revision_that_was_current(world: WatchWorld, client: Client) -> None:
     put(world, b"a")
     client.create(b"a")
     world.run()
@@ -74,7 +74,7 @@ def test_the_answer_carries_the_revision_that_was_current(world: World, client: 
     assert fields(client.responses[0]) == {"created": True}
 
 
-def test_an_id_in_use_is_refused_and_the_stream_goes_on(world: World, client: Client) -> None:
+def test_an_id_in_use_is_refused_and_the_stream_goes_on(world: WatchWorld, client: Client) -> None:
     client.create(b"a", watch_id=7)
     client.create(b"b", watch_id=7)
     world.run()
@@ -97,7 +97,7 @@ def test_an_id_in_use_is_refused_and_the_stream_goes_on(world: World, client: Cl
     ],
 )
 def test_an_impossible_watcher_is_rejected(
-    world: World, client: Client, key: bytes, range_end: bytes, start_revision: int, reason: str
+    world: WatchWorld, client: Client, key: bytes, range_end: bytes, start_revision: int, reason: str
 ) -> None:
     client.create(key, range_end, start_revision=start_revision)
     world.run()
@@ -109,7 +109,7 @@ def test_an_impossible_watcher_is_rejected(
     }
 
 
-def test_a_caller_without_permission_gets_a_text(world: World) -> None:
+def test_a_caller_without_permission_gets_a_text(world: WatchWorld) -> None:
     reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
 
     def refuse(_key: bytes, _range_end: bytes, answered: watch_stream.Answered) -> None:
@@ -122,14 +122,14 @@ def test_a_caller_without_permission_gets_a_text(world: World) -> None:
     assert client.responses[0].watch_id == -1
 
 
-def test_no_key_is_the_first_key(world: World, client: Client) -> None:
+def test_no_key_is_the_first_key(world: WatchWorld, client: Client) -> None:
     client.create(b"", b"\0")
     world.run()
     put(world, b"anything")
     assert [event.kv.key for event in client.events(0)] == [b"anything"]
 
 
-def test_a_cancel_is_answered_and_an_unknown_one_is_not(world: World, client: Client) -> None:
+def test_a_cancel_is_answered_and_an_unknown_one_is_not(world: WatchWorld, client: Client) -> None:
     client.create(b"a")
     client.cancel(5)
     client.cancel(0)
@@ -138,7 +138,7 @@ def test_a_cancel_is_answered_and_an_unknown_one_is_not(world: World, client: Cl
     assert [fields(response) for response in client.responses] == [{"created": True}, {"canceled": True}]
 
 
-def test_filters_drop_puts_or_deletes(world: World, client: Client) -> None:
+def test_filters_drop_puts_or_deletes(world: WatchWorld, client: Client) -> None:
     client.create(b"a", filters=[NOPUT])
     client.create(b"a", filters=[NODELETE])
     client.create(b"a", filters=[NOPUT, NODELETE])
@@ -150,7 +150,7 @@ def test_filters_drop_puts_or_deletes(world: World, client: Client) -> None:
     assert kinds == [[kv_pb2.Event.DELETE], [kv_pb2.Event.PUT], []]
 
 
-def test_a_watcher_from_a_future_revision_receives_nothing_older(world: World, client: Client) -> None:
+def test_a_watcher_from_a_future_revision_receives_nothing_older(world: WatchWorld, client: Client) -> None:
     client.create(b"a", start_revision=4, progress_notify=True)
     world.run()
     for _ in range(2):
@@ -163,7 +163,7 @@ def test_a_watcher_from_a_future_revision_receives_nothing_older(world: World, c
     assert [event.kv.mod_revision for event in client.events(0)] == [4]
 
 
-def test_a_compacted_start_revision_is_reported_in_its_own_message(world: World, client: Client) -> None:
+def test_a_compacted_start_revision_is_reported_in_its_own_message(world: WatchWorld, client: Client) -> None:
     for _ in range(5):
         put(world, b"a")
     world.store.compact(4)
@@ -176,7 +176,7 @@ def test_a_compacted_start_revision_is_reported_in_its_own_message(world: World,
     assert [event.kv.mod_revision for event in client.events(1)] == [4, 5, 6]
 
 
-def test_watchers_of_one_key_share_a_group_and_each_receives_all_events(world: World, client: Client) -> None:
+def test_watchers_of_one_key_share_a_group_and_each_receives_all_events(world: WatchWorld, client: Client) -> None:
     for _ in range(300):
         client.create(b"a")
     world.run()
@@ -191,7 +191,7 @@ def test_watchers_of_one_key_share_a_group_and_each_receives_all_events(world: W
     assert [len(client.events(watch_id)) for watch_id in range(300)] == [2, 3] * 150
 
 
-def test_manual_progress_waits_for_all_watchers_of_the_stream(world: World, client: Client) -> None:
+def test_manual_progress_waits_for_all_watchers_of_the_stream(world: WatchWorld, client: Client) -> None:
     client.progress()
     world.run()
     assert client.responses == []
@@ -209,7 +209,7 @@ def test_manual_progress_waits_for_all_watchers_of_the_stream(world: World, clie
     assert len(client.responses) == 4
 
 
-def test_a_compacted_watcher_delays_progress_until_its_cancellation(world: World, client: Client) -> None:
+def test_a_compacted_watcher_delays_progress_until_its_cancellation(world: WatchWorld, client: Client) -> None:
     for _ in range(5):
         put(world, b"a")
     world.store.compact(5)
@@ -225,7 +225,7 @@ def test_a_compacted_watcher_delays_progress_until_its_cancellation(world: World
     assert client.responses[-1].watch_id == -1
 
 
-def test_progress_is_sent_to_idle_watchers_that_requested_it(world: World, client: Client) -> None:
+def test_progress_is_sent_to_idle_watchers_that_requested_it(world: WatchWorld, client: Client) -> None:
     client.create(b"a", progress_notify=True)
     client.create(b"b", progress_notify=True)
     client.create(b"c")
@@ -240,7 +240,7 @@ def test_progress_is_sent_to_idle_watchers_that_requested_it(world: World, clien
 
 
 def test_a_large_response_is_fragmented_between_events_on_request(
-    world: World, client: Client, monkeypatch: pytest.MonkeyPatch
+    world: WatchWorld, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client.stream._response_bytes_max = 70
     client.create(b"a", b"b", fragment=True)
@@ -256,7 +256,7 @@ def test_a_large_response_is_fragmented_between_events_on_request(
 
 
 def test_a_client_that_does_not_read_is_held_and_misses_nothing(
-    world: World, client: Client, monkeypatch: pytest.MonkeyPatch
+    world: WatchWorld, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch_stream, "QUEUE_BYTES_MAX", 2000)
     other = world.client()
@@ -276,13 +276,13 @@ def test_a_client_that_does_not_read_is_held_and_misses_nothing(
     assert [len(client.events(watch_id)) for watch_id in range(3)] == [50, 50, 50]
 
 
-def test_empty_watch_requests_are_ignored(world: World, client: Client) -> None:
+def test_empty_watch_requests_are_ignored(world: WatchWorld, client: Client) -> None:
     client.stream.receive(b"")
     world.run()
     assert client.responses == []
 
 
-def test_a_stream_that_ends_leaves_nothing_behind(world: World, client: Client) -> None:
+def test_a_stream_that_ends_leaves_nothing_behind(world: WatchWorld, client: Client) -> None:
     for number in range(5):
         client.create(b"a%d" % (number // 2), progress_notify=True)
     world.run()

@@ -33,7 +33,7 @@ class Storage:
         return [body for body in sent if self.permission.receive(body)]
 
 
-class Member:
+class SoleMember:
     def __init__(self) -> None:
         self.core: Any = SimpleNamespace(
             role=Role.LEADER, term=3, commit_index=9, awaits_commit=False, conf_state=ConfState(voters=(MEMBER,))
@@ -49,13 +49,13 @@ class Member:
 
 
 def test_a_single_member_permits_direct_reads_once_storage_is_up_to_date() -> None:
-    member = Member()
+    member = SoleMember()
     assert member.permits()
     assert not member.permits(applied_index=8)
 
 
 def test_a_permission_waits_until_the_channel_to_a_restarted_storage_is_open() -> None:
-    member = Member()
+    member = SoleMember()
     member.storage.opened = False
     member.reads.tick(True)
     member.storage.sent.clear()  # as a channel does when it opens
@@ -70,20 +70,20 @@ def test_other_clusters_permit_no_direct_reads() -> None:
         ("conf_state", ConfState(voters=(MEMBER, 2))),
         ("conf_state", ConfState(voters=(MEMBER,), learners=(2,))),
     ):
-        member = Member()
+        member = SoleMember()
         setattr(member.core, name, value)
         assert not member.permits(), name
 
 
 def test_an_older_storage_gets_no_message_about_direct_reads() -> None:
-    member = Member()
+    member = SoleMember()
     member.storage.knows_direct_reads = False
     assert not member.permits()
     assert member.reads.have_ended()
 
 
 def test_the_membership_changes_only_after_storage_confirmed_the_end() -> None:
-    member = Member()
+    member = SoleMember()
     assert member.permits()
     assert not member.reads.have_ended()
     assert not member.reads.have_ended()
@@ -95,7 +95,7 @@ def test_the_membership_changes_only_after_storage_confirmed_the_end() -> None:
 
 
 def test_a_confirmation_of_an_earlier_end_does_not_count() -> None:
-    member = Member()
+    member = SoleMember()
     assert member.permits()
     assert not member.reads.have_ended()
     (late,) = member.storage.received()
@@ -108,7 +108,7 @@ def test_a_confirmation_of_an_earlier_end_does_not_count() -> None:
 
 
 def test_an_unconnected_storage_may_still_have_an_earlier_permission() -> None:
-    member = Member()
+    member = SoleMember()
     member.storage.opened = False
     assert not member.reads.have_ended()
     member.storage.opened = True
@@ -124,7 +124,7 @@ def test_a_permission_ends_when_consensus_restarts() -> None:
 
 
 def test_a_restarted_storage_gets_a_new_permission() -> None:
-    member = Member()
+    member = SoleMember()
     assert member.permits()
     member.storage.permission = Permission(member.storage.consensus)  # type: ignore[arg-type]
     member.storage.peer_incarnation += 1

@@ -19,7 +19,7 @@ LATE = errors.TIMEOUT.id
 LOST = errors.TIMEOUT_DUE_TO_LEADER_FAIL.id
 
 
-class Member:
+class ProposingMember:
     """Proposals of one worker, and a leader whose answers the test sets."""
 
     def __init__(self) -> None:
@@ -78,11 +78,11 @@ class Member:
 
 
 @pytest.fixture
-def member() -> Member:
-    return Member()
+def member() -> ProposingMember:
+    return ProposingMember()
 
 
-def test_all_chunks_of_one_turn_become_one_entry(member: Member) -> None:
+def test_all_chunks_of_one_turn_become_one_entry(member: ProposingMember) -> None:
     member.add(chunk(1), chunk(2))
     member.turn()
     member.turn()
@@ -92,7 +92,7 @@ def test_all_chunks_of_one_turn_become_one_entry(member: Member) -> None:
     assert member.entries[0][0] == 101
 
 
-def test_an_entry_has_the_same_limits_as_a_chunk(member: Member) -> None:
+def test_an_entry_has_the_same_limits_as_a_chunk(member: ProposingMember) -> None:
     member.add(chunk(1, COMMANDS_MAX - 1), chunk(2), chunk(3))
     member.turn()
     member.add(chunk(4, size=CHUNK_BYTES_MAX - 100), chunk(5, size=100), chunk(6))
@@ -101,7 +101,7 @@ def test_an_entry_has_the_same_limits_as_a_chunk(member: Member) -> None:
 
 
 @pytest.mark.parametrize("refusal", [Refusal.NO_LEADER, Refusal.TRANSFERRING, Refusal.NOT_LEADER])
-def test_without_a_leader_chunks_wait_in_order(member: Member, refusal: Refusal) -> None:
+def test_without_a_leader_chunks_wait_in_order(member: ProposingMember, refusal: Refusal) -> None:
     member.refusal = refusal
     member.add(chunk(1), chunk(2))
     member.turn()
@@ -116,7 +116,7 @@ def test_without_a_leader_chunks_wait_in_order(member: Member, refusal: Refusal)
     assert member.worker.sent == []
 
 
-def test_an_overloaded_leader_refuses_at_once(member: Member) -> None:
+def test_an_overloaded_leader_refuses_at_once(member: ProposingMember) -> None:
     member.refusal = Refusal.OVERLOADED
     member.add(chunk(1), chunk(2))
     member.turn()
@@ -127,7 +127,7 @@ def test_an_overloaded_leader_refuses_at_once(member: Member) -> None:
 
 @pytest.mark.parametrize("ended_by", ["a leader", "time"])
 def test_only_chunks_that_still_wait_count_towards_the_limit(
-    member: Member, monkeypatch: pytest.MonkeyPatch, ended_by: str
+    member: ProposingMember, monkeypatch: pytest.MonkeyPatch, ended_by: str
 ) -> None:
     monkeypatch.setattr(under_test, "HELD_BYTES_MAX", 2 * len(chunk(1)))
     for _ in range(2):
@@ -142,7 +142,7 @@ def test_only_chunks_that_still_wait_count_towards_the_limit(
     assert member.proposed == ([[1, 2]] * 2 if ended_by == "a leader" else [])
 
 
-def test_expired_chunks_are_rejected_and_never_proposed(member: Member) -> None:
+def test_expired_chunks_are_rejected_and_never_proposed(member: ProposingMember) -> None:
     member.refusal = Refusal.NO_LEADER
     member.add(chunk(1))
     member.now = 3.0
@@ -158,7 +158,7 @@ def test_expired_chunks_are_rejected_and_never_proposed(member: Member) -> None:
 
 @pytest.mark.parametrize(("refusal", "told"), [(Refusal.OVERLOADED, [(1, FULL), (2, FULL)]), (Refusal.NOT_LEADER, [])])
 def test_a_leader_elsewhere_may_refuse_an_entry_later(
-    member: Member, refusal: Refusal, told: list[tuple[int, int]]
+    member: ProposingMember, refusal: Refusal, told: list[tuple[int, int]]
 ) -> None:
     member.add(chunk(1), chunk(2))
     member.turn()
@@ -170,7 +170,7 @@ def test_a_leader_elsewhere_may_refuse_an_entry_later(
     assert member.proposed[1:] == ([] if told else [[1, 2]])
 
 
-def test_a_refusal_of_an_unknown_or_old_entry_changes_nothing(member: Member) -> None:
+def test_a_refusal_of_an_unknown_or_old_entry_changes_nothing(member: ProposingMember) -> None:
     member.add(chunk(1))
     member.turn(is_sole_voter=True)
     member.proposals.refused(member.entries[0][0], Refusal.OVERLOADED)
@@ -181,7 +181,7 @@ def test_a_refusal_of_an_unknown_or_old_entry_changes_nothing(member: Member) ->
     assert member.worker.sent == []
 
 
-def test_the_memory_of_sent_entries_is_limited(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_memory_of_sent_entries_is_limited(member: ProposingMember, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(under_test, "SENT_BYTES_MAX", 2 * len(chunk(1)))
     for number in (1, 2, 3):
         member.add(chunk(number))
@@ -191,7 +191,7 @@ def test_the_memory_of_sent_entries_is_limited(member: Member, monkeypatch: pyte
     assert member.worker.refused() == [(2, FULL), (3, FULL)]
 
 
-def test_new_chunks_are_rejected_without_disk_space(member: Member) -> None:
+def test_new_chunks_are_rejected_without_disk_space(member: ProposingMember) -> None:
     member.add(chunk(1))
     member.proposals.refuse_open(errors.NO_SPACE)
     member.turn()
@@ -199,7 +199,7 @@ def test_new_chunks_are_rejected_without_disk_space(member: Member) -> None:
     assert member.proposed == []
 
 
-def test_entries_that_were_lost_with_their_leader_are_proposed_again_in_order(member: Member) -> None:
+def test_entries_that_were_lost_with_their_leader_are_proposed_again_in_order(member: ProposingMember) -> None:
     member.commit(1, 1)
     member.write(1, 2, 3)
     member.commit(2, 1, chunk(1))
@@ -211,14 +211,14 @@ def test_entries_that_were_lost_with_their_leader_are_proposed_again_in_order(me
     assert member.proposals.waiting == 0
 
 
-def test_an_entry_that_the_next_leader_has_is_not_proposed_again(member: Member) -> None:
+def test_an_entry_that_the_next_leader_has_is_not_proposed_again(member: ProposingMember) -> None:
     member.commit(1, 1)
     member.write(1)
     member.proposals.settle([Entry(2, 1, EntryKind.BATCH, chunk(1)), Entry(3, 2, EntryKind.NOOP, b"")])
     assert member.proposals.waiting == 0
 
 
-def test_nothing_is_proposed_again_after_a_snapshot(member: Member) -> None:
+def test_nothing_is_proposed_again_after_a_snapshot(member: ProposingMember) -> None:
     """It replaced entries that may have contained the chunk."""
     member.commit(1, 1)
     member.write(1)
@@ -226,7 +226,7 @@ def test_nothing_is_proposed_again_after_a_snapshot(member: Member) -> None:
     assert member.proposals.waiting == 0
 
 
-def test_entries_handed_out_again_change_nothing(member: Member) -> None:
+def test_entries_handed_out_again_change_nothing(member: ProposingMember) -> None:
     """Storage restarted and gets old entries a second time."""
     member.commit(1, 1)
     member.commit(2, 2)
@@ -237,7 +237,7 @@ def test_entries_handed_out_again_change_nothing(member: Member) -> None:
     assert member.proposals.waiting == 1
 
 
-def test_expired_entries_are_not_proposed_again(member: Member) -> None:
+def test_expired_entries_are_not_proposed_again(member: ProposingMember) -> None:
     member.commit(1, 1)
     member.write(1)
     member.proposals.expire(TIMEOUT_S + 1)
@@ -246,7 +246,7 @@ def test_expired_entries_are_not_proposed_again(member: Member) -> None:
     assert member.worker.sent == []
 
 
-def delay(member: Member, reason: str) -> None:
+def delay(member: ProposingMember, reason: str) -> None:
     """Make chunks 1 and 2 wait."""
     member.commit(1, 1)
     member.refusal = Refusal.NO_LEADER if reason == "no leader" else None
@@ -264,7 +264,7 @@ REASONS = ("no leader", "lost", "refused")
 
 
 @pytest.mark.parametrize("reason", REASONS)
-def test_a_chunk_that_waited_is_dropped_if_its_clients_gave_up(member: Member, reason: str) -> None:
+def test_a_chunk_that_waited_is_dropped_if_its_clients_gave_up(member: ProposingMember, reason: str) -> None:
     delay(member, reason)
     member.give_up(1)
     member.find_leader()
@@ -273,7 +273,9 @@ def test_a_chunk_that_waited_is_dropped_if_its_clients_gave_up(member: Member, r
 
 
 @pytest.mark.parametrize("reason", REASONS)
-def test_a_worker_that_does_not_answer_loses_its_chunks_and_delays_others_briefly(member: Member, reason: str) -> None:
+def test_a_worker_that_does_not_answer_loses_its_chunks_and_delays_others_briefly(
+    member: ProposingMember, reason: str
+) -> None:
     delay(member, reason)
     member.refusal = None
     member.ask()
@@ -286,7 +288,7 @@ def test_a_worker_that_does_not_answer_loses_its_chunks_and_delays_others_briefl
     assert member.proposed == [[3]]
 
 
-def test_an_answer_counts_only_for_a_moment(member: Member) -> None:
+def test_an_answer_counts_only_for_a_moment(member: ProposingMember) -> None:
     delay(member, "no leader")
     member.ask()
     member.answer()
@@ -296,7 +298,7 @@ def test_an_answer_counts_only_for_a_moment(member: Member) -> None:
     assert member.proposed == [[2]]
 
 
-def test_a_new_chunk_waits_until_the_entries_of_the_last_term_are_decided(member: Member) -> None:
+def test_a_new_chunk_waits_until_the_entries_of_the_last_term_are_decided(member: ProposingMember) -> None:
     member.commit(1, 1)
     member.write(1)
     member.term = 2
@@ -309,7 +311,7 @@ def test_a_new_chunk_waits_until_the_entries_of_the_last_term_are_decided(member
 
 
 @pytest.mark.parametrize("fates", list(product(("committed", "refused", "lost"), repeat=3)), ids=" ".join)
-def test_no_repeated_chunk_passes_a_newer_one(member: Member, fates: tuple[str, ...]) -> None:
+def test_no_repeated_chunk_passes_a_newer_one(member: ProposingMember, fates: tuple[str, ...]) -> None:
     """Each chunk ends in the log or is refused, whatever happened to its first entry and to those of the others."""
     member.commit(1, 1)
     member.write(1, 2, 3)
@@ -332,7 +334,7 @@ def test_no_repeated_chunk_passes_a_newer_one(member: Member, fates: tuple[str, 
 
 @pytest.mark.parametrize(("bound", "term", "goes_on"), [(1, 1, True), (1, 2, False), (0, 2, True)])
 def test_a_decision_of_a_leaders_storage_holds_only_in_its_term(
-    member: Member, bound: int, term: int, goes_on: bool
+    member: ProposingMember, bound: int, term: int, goes_on: bool
 ) -> None:
     """A new leader gives each lease its whole time again, so an older decision to expire it is void."""
     number = term_mark(bound) | 1
@@ -346,7 +348,7 @@ def test_a_decision_of_a_leaders_storage_holds_only_in_its_term(
 
 
 def test_a_chunk_that_waited_in_the_socket_is_proposed_only_if_it_is_still_wanted() -> None:
-    member = Member()
+    member = ProposingMember()
     for number in (1, 2):
         member.wanted[chunk(number)[: CHUNK.size]] = chunk(number)
         member.proposals.add_delayed(member.worker.channel, chunk(number), member.now)

@@ -14,7 +14,7 @@ TIMEOUT_S = 5.0
 LATE = errors.TIMEOUT.id
 
 
-class Member:
+class ReadingMember:
     """Reads of one worker, a leader whose answers the test sets, and storage."""
 
     def __init__(self) -> None:
@@ -41,18 +41,18 @@ class Member:
 
 
 @pytest.fixture
-def member() -> Member:
-    return Member()
+def member() -> ReadingMember:
+    return ReadingMember()
 
 
-def test_a_read_waits_exactly_for_the_entries_that_it_must_see(member: Member) -> None:
+def test_a_read_waits_exactly_for_the_entries_that_it_must_see(member: ReadingMember) -> None:
     member.reads.confirm(member.read(1), 10)
     assert member.released(9) == []
     assert member.released(10) == [1]
     assert member.released(11) == [1]
 
 
-def test_an_older_read_index_neither_delays_nor_releases_other_reads(member: Member) -> None:
+def test_an_older_read_index_neither_delays_nor_releases_other_reads(member: ReadingMember) -> None:
     first, second = member.read(1), member.read(2)
     member.reads.confirm(second, 12)
     member.reads.confirm(first, 10)
@@ -60,7 +60,7 @@ def test_an_older_read_index_neither_delays_nor_releases_other_reads(member: Mem
     assert member.released(12) == [2, 1]
 
 
-def test_an_answer_counts_once_and_only_for_its_request(member: Member) -> None:
+def test_an_answer_counts_once_and_only_for_its_request(member: ReadingMember) -> None:
     ctx = member.read(1)
     member.reads.confirm(ctx + 1, 1)
     assert member.released(100) == []
@@ -69,7 +69,7 @@ def test_an_answer_counts_once_and_only_for_its_request(member: Member) -> None:
     assert member.released(100) == [1]
 
 
-def test_reads_of_a_lost_leader_are_requested_again_first(member: Member) -> None:
+def test_reads_of_a_lost_leader_are_requested_again_first(member: ReadingMember) -> None:
     ctx = member.read(1)
     member.reads.add(member.worker.channel, chunk(2), 0.0)
     member.reads.retry(ctx)
@@ -81,7 +81,7 @@ def test_reads_of_a_lost_leader_are_requested_again_first(member: Member) -> Non
     assert member.released(1) == [1, 2]
 
 
-def test_reads_wait_for_a_leader(member: Member) -> None:
+def test_reads_wait_for_a_leader(member: ReadingMember) -> None:
     member.refusal = Refusal.NO_LEADER
     member.read(1)
     member.refusal = None
@@ -90,7 +90,7 @@ def test_reads_wait_for_a_leader(member: Member) -> None:
     assert member.released(1) == [1]
 
 
-def test_an_overloaded_leader_rejects_all_reads_of_the_request(member: Member) -> None:
+def test_an_overloaded_leader_rejects_all_reads_of_the_request(member: ReadingMember) -> None:
     member.refusal = Refusal.OVERLOADED
     member.read(1)
     assert member.worker.refused() == [(1, errors.TOO_MANY_REQUESTS.id)]
@@ -99,14 +99,14 @@ def test_an_overloaded_leader_rejects_all_reads_of_the_request(member: Member) -
     assert len(member.asked) == 1
 
 
-def test_confirmed_reads_wait_for_a_restart_of_storage(member: Member) -> None:
+def test_confirmed_reads_wait_for_a_restart_of_storage(member: ReadingMember) -> None:
     member.reads.confirm(member.read(1), 1)
     assert member.released(1, is_open=False) == []
     assert member.released(1) == [1]
 
 
 @pytest.mark.parametrize("state", ["new", "asked", "confirmed"])
-def test_a_read_is_rejected_once_after_its_timeout_in_any_state(member: Member, state: str) -> None:
+def test_a_read_is_rejected_once_after_its_timeout_in_any_state(member: ReadingMember, state: str) -> None:
     member.refusal = Refusal.NO_LEADER if state == "new" else None
     ctx = member.read(1)
     if state == "confirmed":
@@ -121,7 +121,7 @@ def test_a_read_is_rejected_once_after_its_timeout_in_any_state(member: Member, 
     assert member.released(10) == []
 
 
-def test_only_expired_reads_are_rejected(member: Member) -> None:
+def test_only_expired_reads_are_rejected(member: ReadingMember) -> None:
     member.refusal = Refusal.NO_LEADER
     member.read(1, now=0.0)
     member.read(2, now=3.0)
@@ -133,7 +133,7 @@ def test_only_expired_reads_are_rejected(member: Member) -> None:
     assert member.released(1) == [2]
 
 
-def test_an_internal_read_calls_back_after_all_earlier_entries(member: Member) -> None:
+def test_an_internal_read_calls_back_after_all_earlier_entries(member: ReadingMember) -> None:
     called: list[str] = []
     member.reads.when_current(lambda: called.append("now"), 0.0)
     member.reads.request(member.read_index)

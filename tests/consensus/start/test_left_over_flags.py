@@ -61,7 +61,7 @@ PEERS = ("there", "late", "gone")
 ENDED, WAITS, MEMBER, ALONE, OUTSIDER = "ended", "waits", "member", "alone", "founder without a majority"
 
 
-class World:
+class Site:
     """The files of m1, and the answers of m2 and m3."""
 
     def __init__(self, directory: Path, origin: str) -> None:
@@ -122,7 +122,7 @@ class World:
         return Grant(self.cluster.cluster_id, self.own_id, True, tuple(self.cluster.ordered()))
 
     @asynccontextmanager
-    async def connect(self, *_: object) -> AsyncIterator[World]:
+    async def connect(self, *_: object) -> AsyncIterator[Site]:
         yield self
 
     async def call(self, method: object, _request: object) -> object:
@@ -193,12 +193,12 @@ def test_no_left_over_flag_leaves_a_second_history(
 ) -> None:
     for number, flags in enumerate(product(EXTRAS, ("new", "existing"), (ALL, SHORT))):
         extra, state, listed = flags
-        world = World(tmp_path / str(number), origin)
-        monkeypatch.setattr(joining, "connect", world.connect)
-        monkeypatch.setattr(joining, "fetch_members", lambda _context, world=world: world.fetch)
-        config = replace(world.own, initial_cluster_state=state, initial_cluster=listed, **EXTRAS[extra])
-        world.prepare(disk, config)
-        end = world.run(config, peers)
+        site = Site(tmp_path / str(number), origin)
+        monkeypatch.setattr(joining, "connect", site.connect)
+        monkeypatch.setattr(joining, "fetch_members", lambda _context, site=site: site.fetch)
+        config = replace(site.own, initial_cluster_state=state, initial_cluster=listed, **EXTRAS[extra])
+        site.prepare(disk, config)
+        end = site.run(config, peers)
         if peers == "gone":  # only a member that never had others, or that the operator forces, continues alone
             is_first = disk in ("empty", "restored", "old copy") and (listed == SHORT or origin == ORIGINS[1])
             assert end != ALONE or is_first or (extra == "force" and disk not in ("damaged", "healing")), flags
@@ -211,17 +211,17 @@ def test_no_left_over_flag_leaves_a_second_history(
 
 @pytest.mark.parametrize("content", [None, b"damaged"])
 def test_a_member_that_joined_heals_without_its_membership(tmp_path: Path, monkeypatch, content: bytes | None) -> None:
-    world = World(tmp_path, ORIGINS[1])
-    monkeypatch.setattr(joining, "connect", world.connect)
-    world.prepare("whole", world.own)
-    for path in world.own.wal_path.glob("meta.*"):
+    site = Site(tmp_path, ORIGINS[1])
+    monkeypatch.setattr(joining, "connect", site.connect)
+    site.prepare("whole", site.own)
+    for path in site.own.wal_path.glob("meta.*"):
         path.unlink() if content is None else path.write_bytes(content)
-    config = replace(world.own, **JOIN)
-    assert [ENDED, MEMBER] == [world.run(config, peers) for peers in ("gone", "there")]
+    config = replace(site.own, **JOIN)
+    assert [ENDED, MEMBER] == [site.run(config, peers) for peers in ("gone", "there")]
 
 
-def forced(world: World, **flags: Any) -> Start:
-    return world.start(replace(world.own, force_new_cluster=True, **flags))
+def forced(site: Site, **flags: Any) -> Start:
+    return site.start(replace(site.own, force_new_cluster=True, **flags))
 
 
 @pytest.mark.parametrize(
@@ -234,14 +234,14 @@ def forced(world: World, **flags: Any) -> Start:
     ],
 )
 def test_a_refused_force_changes_nothing(tmp_path: Path, disk: str, text: str) -> None:
-    world = World(tmp_path, ORIGINS[0])
-    world.prepare(disk, world.own)
-    world.are_there, before = True, world.cluster
+    site = Site(tmp_path, ORIGINS[0])
+    site.prepare(disk, site.own)
+    site.are_there, before = True, site.cluster
     with pytest.raises(OperatorError, match=text):
-        forced(world)
-    assert before == world.cluster
-    assert MEMBER == world.run(world.own, "there")
-    assert (disk != "whole") == (world.own.wal_path / lost_log.MARK).exists()
+        forced(site)
+    assert before == site.cluster
+    assert MEMBER == site.run(site.own, "there")
+    assert (disk != "whole") == (site.own.wal_path / lost_log.MARK).exists()
 
 
 @pytest.mark.parametrize("advertised", [URLS[:1], ["http://localhost:2380"], ["http://127.0.0.9:2380"]])
@@ -249,34 +249,34 @@ def test_a_refused_force_changes_nothing(tmp_path: Path, disk: str, text: str) -
 def test_force_is_refused_beside_any_voter_unless_the_data_is_a_copy(
     tmp_path: Path, answering: tuple[bool, ...], advertised: list[str]
 ) -> None:
-    world = World(tmp_path, ORIGINS[0])
-    world.prepare("whole", world.own)
-    known = Known(world.cluster.cluster_id, world.cluster.ordered())
-    world.fetch = lambda url, timeout_s: known if answering[URLS.index(url)] else nobody(url, timeout_s)
-    config = replace(world.own, force_new_cluster=True, initial_advertise_peer_urls=advertised)
+    site = Site(tmp_path, ORIGINS[0])
+    site.prepare("whole", site.own)
+    known = Known(site.cluster.cluster_id, site.cluster.ordered())
+    site.fetch = lambda url, timeout_s: known if answering[URLS.index(url)] else nobody(url, timeout_s)
+    config = replace(site.own, force_new_cluster=True, initial_advertise_peer_urls=advertised)
     is_refused = any(answering[1:]) and not answering[0]
-    assert (ENDED if is_refused else ALONE) == world.run(config, "gone")
+    assert (ENDED if is_refused else ALONE) == site.run(config, "gone")
     answering = (False,) * 3  # the service manager tries again, while the others restart
-    assert (MEMBER if is_refused else ALONE) == world.run(config, "gone")
+    assert (MEMBER if is_refused else ALONE) == site.run(config, "gone")
 
 
 @pytest.mark.parametrize("earlier", [(), (False,), (True,), (True, True), (True, False), (False, True)])
 def test_the_flag_is_spent_if_the_last_start_had_it(tmp_path: Path, earlier: tuple[bool, ...]) -> None:
-    world = World(tmp_path, ORIGINS[0])
-    world.prepare("whole", world.own)
+    site = Site(tmp_path, ORIGINS[0])
+    site.prepare("whole", site.own)
     for had_flag in earlier:
-        opening._record_flag(replace(world.own, force_new_cluster=had_flag))
-    end = world.run(replace(world.own, force_new_cluster=True), "gone")
+        opening._record_flag(replace(site.own, force_new_cluster=had_flag))
+    end = site.run(replace(site.own, force_new_cluster=True), "gone")
     assert (MEMBER if earlier[-1:] == (True,) else ALONE) == end
 
 
 def test_only_recover_lets_a_second_history_continue(tmp_path: Path) -> None:
-    world = World(tmp_path, ORIGINS[1])
-    world.prepare("old copy", world.own)
-    assert ENDED == world.run(world.own, "late")
+    site = Site(tmp_path, ORIGINS[1])
+    site.prepare("old copy", site.own)
+    assert ENDED == site.run(site.own, "late")
     with pytest.raises(OperatorError, match="second history"):
-        forced(world)
-    start = bootstrap.restart(replace(world.own, force_new_cluster=True), SEGMENT_BYTES)
+        forced(site)
+    start = bootstrap.restart(replace(site.own, force_new_cluster=True), SEGMENT_BYTES)
     new_cluster.force_new_cluster(start, 7)
     start.wal.close()
-    assert ALONE == world.run(world.own, "gone")
+    assert ALONE == site.run(site.own, "gone")

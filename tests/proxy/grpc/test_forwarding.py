@@ -18,7 +18,7 @@ WAIT_S = 20
 PIECE = bytes(1 << 20)
 
 
-class Member(grpc.GenericRpcHandler):
+class ScriptedMember(grpc.GenericRpcHandler):
     """Answers every method as a stream, by the function in `handlers`."""
 
     def __init__(self):
@@ -32,7 +32,7 @@ class Member(grpc.GenericRpcHandler):
 
 @contextmanager
 def serving():
-    member = Member()
+    member = ScriptedMember()
     server = grpc.server(ThreadPoolExecutor(4), [member])
     member.endpoint = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     server.start()

@@ -10,7 +10,7 @@ MINUTE = 60
 HOUR = 3600
 
 
-class World:
+class GrowingStore:
     """A store that grows by one revision a second and is compacted by the policy."""
 
     def __init__(self, chosen: Policy) -> None:
@@ -31,50 +31,50 @@ class World:
 
 
 def test_periodic_keeps_the_time_and_compacts_once_an_hour_at_most() -> None:
-    world = World(Periodic(5 * HOUR, 0))
-    world.run(8 * HOUR + 30 * MINUTE)
-    times = [second for second, _ in world.compactions]
+    store = GrowingStore(Periodic(5 * HOUR, 0))
+    store.run(8 * HOUR + 30 * MINUTE)
+    times = [second for second, _ in store.compactions]
     assert 4 == len(times)
     assert all(abs(second - wanted * HOUR) <= 7 * MINUTE for second, wanted in zip(times, (5, 6, 7, 8), strict=True))
-    assert all(0 <= second - revision - 5 * HOUR <= 7 * MINUTE for second, revision in world.compactions)
+    assert all(0 <= second - revision - 5 * HOUR <= 7 * MINUTE for second, revision in store.compactions)
 
 
 def test_periodic_with_a_short_time_compacts_as_often_as_that() -> None:
-    world = World(Periodic(10 * MINUTE, 0))
-    world.run(HOUR)
-    assert 5 <= len(world.compactions) <= 6
-    assert all(0 <= second - revision - 10 * MINUTE <= 2 * MINUTE for second, revision in world.compactions)
+    store = GrowingStore(Periodic(10 * MINUTE, 0))
+    store.run(HOUR)
+    assert 5 <= len(store.compactions) <= 6
+    assert all(0 <= second - revision - 10 * MINUTE <= 2 * MINUTE for second, revision in store.compactions)
 
 
 def test_only_the_leader_compacts_and_a_new_one_knows_the_history() -> None:
-    world = World(Periodic(HOUR, 0))
-    world.run(2 * HOUR, is_leader=False)
-    assert not world.compactions
-    world.run(2 * HOUR + 7 * MINUTE)
-    ((second, revision),) = world.compactions
+    store = GrowingStore(Periodic(HOUR, 0))
+    store.run(2 * HOUR, is_leader=False)
+    assert not store.compactions
+    store.run(2 * HOUR + 7 * MINUTE)
+    ((second, revision),) = store.compactions
     assert 0 <= second - revision - HOUR <= 7 * MINUTE
 
 
 @pytest.mark.parametrize("chosen", [Periodic(HOUR, 0), Revisions(10, 0)])
 def test_a_store_that_does_not_change_is_compacted_once(chosen: Policy) -> None:
-    world = World(chosen)
-    world.run(9 * HOUR, grows=False)
-    assert 1 == len(world.compactions)
+    store = GrowingStore(chosen)
+    store.run(9 * HOUR, grows=False)
+    assert 1 == len(store.compactions)
 
 
 def test_a_lost_proposal_is_repeated() -> None:
-    world = World(Revisions(10, 0))
-    world.run(11 * MINUTE, heard=False)
-    assert [(300, 290), (600, 590)] == world.compactions
+    store = GrowingStore(Revisions(10, 0))
+    store.run(11 * MINUTE, heard=False)
+    assert [(300, 290), (600, 590)] == store.compactions
 
 
 def test_revision_mode_keeps_a_number_and_checks_every_five_minutes() -> None:
-    world = World(Revisions(100, 0))
-    world.run(17 * MINUTE)
-    assert [(300, 200), (600, 500), (900, 800)] == world.compactions
-    world = World(Revisions(1000, 0))
-    world.run(17 * MINUTE)
-    assert not world.compactions
+    store = GrowingStore(Revisions(100, 0))
+    store.run(17 * MINUTE)
+    assert [(300, 200), (600, 500), (900, 800)] == store.compactions
+    store = GrowingStore(Revisions(1000, 0))
+    store.run(17 * MINUTE)
+    assert not store.compactions
 
 
 @pytest.mark.parametrize(
@@ -88,9 +88,9 @@ def test_revision_mode_keeps_a_number_and_checks_every_five_minutes() -> None:
     ],
 )
 def test_settings_are_read_as_etcd_reads_them(mode: str, retention: str, first: int) -> None:
-    world = World(policy(mode, retention, 0))
-    world.run(2 * HOUR)
+    store = GrowingStore(policy(mode, retention, 0))
+    store.run(2 * HOUR)
     if first:
-        assert 0 <= world.compactions[0][0] - first <= 7 * MINUTE
+        assert 0 <= store.compactions[0][0] - first <= 7 * MINUTE
     else:
-        assert not world.compactions
+        assert not store.compactions

@@ -9,14 +9,14 @@ from bench.cases.basic import preload
 from harness.nodes.cluster import quorate_cluster
 from quorate.api.http.rest.routes.files import KEYS_MAX
 from quorate.ctl import quoratectl
-from tests.api.http.rest.test_rules import Member, kind
+from tests.api.http.rest.test_rules import GuardedNode, kind
 
 
 @pytest.fixture(scope="module")
 def member():
     with quorate_cluster(1, "--bcrypt-cost=4") as cluster:
         preload(cluster.nodes[0], KEYS_MAX + 1, b"v" * 2000)
-        yield Member(cluster.nodes[0])
+        yield GuardedNode(cluster.nodes[0])
         assert "Traceback" not in cluster.nodes[0].log_path.read_text()
 
 

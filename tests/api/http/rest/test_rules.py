@@ -49,7 +49,7 @@ ODD_VALUES = (
 )
 
 
-class Member:
+class GuardedNode:
     """A node with authentication: root, and alice who may use `app/` and `lib/`."""
 
     def __init__(self, node):
@@ -102,7 +102,7 @@ class Member:
 @pytest.fixture(scope="module")
 def member():
     with quorate_cluster(1, "--bcrypt-cost=4") as cluster:
-        made = Member(cluster.nodes[0])
+        made = GuardedNode(cluster.nodes[0])
         pids = [service_pid(made.node, service) for service in ("api", "storage")]
         yield made
         assert pids == [service_pid(made.node, service) for service in ("api", "storage")]
