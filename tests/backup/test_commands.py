@@ -18,6 +18,7 @@ from quorate.node.backups import Bucket, address_of, secret_keys
 from quorate.node.settings import flags, validation
 from quorate.node.settings.config import Config
 from tests.backup.world import content_of, key_file, write
+from tests.ctl.offline import utl
 
 TWO = ("--name=a", "--initial-cluster=a=http://localhost:2380,b=http://localhost:2381")
 
@@ -108,7 +109,7 @@ def test_a_prefix_of_any_moment_is_exported_as_the_file_of_import(world, node, n
     world.run(3)
     node.shipper.finish()
     words = ["export", str(world.place), str(file := world.directory / name), "--prefix=app/", f"--revision={revision}"]
-    assert f"2 keys at revision {revision}" in CliRunner().invoke(quorateutl.main, words).stdout
+    assert f"2 keys at revision {revision}" in utl(*words).stdout
     for _ in reading.steps(found := reading.KeyFile(), file.read_text(), file.suffix):
         pass
     assert {b"app/a": b"good", b"app/\xff": b"good"} == {key: entry.value for key, entry in found.entries.items()}
@@ -119,8 +120,8 @@ def test_a_backup_file_is_exported_by_prefix_and_has_no_moments(world, node):
     node.shipper.request_full()
     world.run(1)
     words = ["export", str(world.files("full.db")[-1]), str(world.directory / "keys.json"), "--prefix="]
-    assert "--at needs a continuous backup" in CliRunner().invoke(quorateutl.main, [*words, "--at=1m"]).stderr
-    assert "5 keys at revision 6" in CliRunner().invoke(quorateutl.main, words).stdout
+    assert "--at needs a continuous backup" in utl(*words, "--at=1m").stderr
+    assert "5 keys at revision 6" in utl(*words).stdout
 
 
 def test_a_directory_with_data_is_not_overwritten(world, node):

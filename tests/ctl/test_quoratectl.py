@@ -8,11 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 from cryptography.hazmat.primitives import serialization
 
 from harness.tls.authority import Authority
-from quorate.ctl import quoratectl, quorateutl
+from quorate.ctl import quoratectl
 from quorate.ctl.failures import Failure
 from quorate.ctl.importer.users_and_roles import read_passwords
 from quorate.ctl.keys.kv import put_request
@@ -20,6 +19,7 @@ from quorate.ctl.output.go_json import Json
 from quorate.ctl.settings import Settings, credentials
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
+from tests.ctl.offline import assert_refused, utl
 
 NO_PORT = "port of a URL must be at most 65535: http://a:99999"
 
@@ -259,7 +259,7 @@ def _environment() -> dict[str, str]:
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish", "powershell"])
 def test_the_offline_tool_has_completion_scripts_too(shell: str) -> None:
-    written = CliRunner().invoke(quorateutl.main, ["completion", shell])
+    written = utl("completion", shell)
     assert written.exit_code == 0
     assert "_QUORATEUTL_COMPLETE" in written.stdout
 
@@ -333,11 +333,6 @@ def test_identities_are_in_hexadecimal_for_every_change_of_members(capsysbinary:
     assert promoted == b'{"header":{"cluster_id":"ff"},"members":[{"ID":"fe"}]}'
 
 
-def utl(*words: str) -> tuple[int, str]:
-    ended = CliRunner().invoke(quorateutl.main, list(words))
-    return ended.exit_code, ended.output
-
-
 def test_options_of_the_offline_tool_are_parsed_as_by_pflag(tmp_path: Path) -> None:
     missing = f"Error: open {tmp_path}/none: no such file or directory\n"
     file = f"{tmp_path}/none"
@@ -348,20 +343,20 @@ def test_options_of_the_offline_tool_are_parsed_as_by_pflag(tmp_path: Path) -> N
         ["snapshot", "restore", "--skip-hash-check=true", "--mark-compacted=false", f"--data-dir={tmp_path}/d", file],
         ["--timeout=5s", "snapshot", "status", file],
     ):
-        status, output = utl(*words)
-        assert (status, output.endswith(missing)) == (1, True), (words, output)
-    assert utl("snapshot", "restore", "--skip-hash-check=maybe", file)[0] == 2
-    assert "invalid duration" in utl("--timeout=soon", "snapshot", "status", file)[1]
-    assert utl("help", "snapshot", "restore") == utl("snapshot", "restore", "--help")
+        ended = utl(*words)
+        assert ended.exit_code == 1, words
+        assert ended.output.endswith(missing), words
+    assert utl("snapshot", "restore", "--skip-hash-check=maybe", file).exit_code == 2
+    assert "invalid duration" in utl("--timeout=soon", "snapshot", "status", file).output
+    by_command, by_flag = utl("help", "snapshot", "restore"), utl("snapshot", "restore", "--help")
+    assert (by_command.exit_code, by_command.output) == (by_flag.exit_code, by_flag.output)
 
 
 def test_members_without_a_scheme_are_not_restored(tmp_path: Path) -> None:
     (tmp_path / "backup").write_bytes(b"not looked at")
     for option in ("--initial-cluster=m=127.0.0.1:1", "--initial-advertise-peer-urls=127.0.0.1:1"):
-        status, output = utl(
-            "snapshot", "restore", f"{tmp_path}/backup", "--name=m", f"--data-dir={tmp_path}/m", option
-        )
-        assert (status, "URL scheme must be http, https, unix, or unixs: 127.0.0.1:1" in output) == (128, True)
+        refused = utl("snapshot", "restore", f"{tmp_path}/backup", "--name=m", f"--data-dir={tmp_path}/m", option)
+        assert_refused(refused, "URL scheme must be http, https, unix, or unixs: 127.0.0.1:1", status=128)
     assert not (tmp_path / "m").exists()
 
 

@@ -11,19 +11,18 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
 
 from harness import seeds
 from harness.callers.rpc import calling
 from harness.nodes import servers
 from quorate.consensus.start import bootstrap
-from quorate.consensus.start.member_list import Known
-from quorate.ctl.quorateutl import main
 from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.storage.db import schema, snapshot
 from quorate.wire.identity import TokenGrant
 from quorate.wire.messages import Op
+from tests.consensus.start.starts import nobody
+from tests.ctl.offline import assert_refused, utl
 from tests.storage.member import Member
 
 ETCD_SNAPSHOT = Path(__file__).parents[1] / "data" / "etcd-3.4-snapshot.db.gz"
@@ -67,10 +66,6 @@ def signed(file: Path, target: Path) -> Path:
     content = file.read_bytes()
     target.write_bytes(content + sha256(content).digest())
     return target
-
-
-def utl(*words: str | Path) -> Result:
-    return CliRunner().invoke(main, list(map(str, words)))
 
 
 def restored(file: Path, directory: Path, *flags: str, name: str = "a") -> Config:
@@ -127,13 +122,13 @@ def test_a_damaged_backup_has_no_status(backup: Path) -> None:
     content[20_000] ^= 1
     backup.write_bytes(content)
     result = utl("snapshot", "status", backup)
-    assert (1, True) == (result.exit_code, "integrity check failed" in result.output)
+    assert_refused(result, "integrity check failed")
 
 
 @pytest.mark.parametrize("words", [("snapshot", "status"), ("hashkv", "a", "b")])
 def test_exactly_one_file_is_required(words: tuple[str, ...]) -> None:
     result = utl(*words)
-    assert (128, True) == (result.exit_code, "requires exactly one argument" in result.output)
+    assert_refused(result, "requires exactly one argument", status=128)
 
 
 # --- restoring ---
@@ -156,10 +151,6 @@ def test_a_restore_keeps_keys_leases_and_users_but_not_the_old_cluster(backup: P
 
 def test_the_new_log_starts_after_one_entry_per_member(backup: Path, tmp_path: Path) -> None:
     config = restored(backup, tmp_path / "new", name="b")
-
-    def nobody(_url: str, _timeout: float) -> Known:
-        raise OSError
-
     start = bootstrap.start(config, nobody, SEGMENT_BYTES)
     assert (4, 3, 3) == (start.wal.first_index(), start.wal.last_index, start.wal.hard_state.commit)
     assert ["a", "b", "c"] == sorted(member.name for member in start.meta.membership.members.values())
@@ -180,7 +171,7 @@ def test_a_bumped_revision_compacts_everything_before_it(backup: Path, tmp_path:
 def test_bump_and_mark_compacted_go_together(backup: Path, tmp_path: Path) -> None:
     for flag in (("--bump-revision", "5"), ("--mark-compacted",)):
         result = utl("snapshot", "restore", backup, "--data-dir", tmp_path / "new", *flag)
-        assert (128, True) == (result.exit_code, "--mark-compacted required if --revision-bump > 0" in result.output)
+        assert_refused(result, "--mark-compacted required if --revision-bump > 0", status=128)
 
 
 def test_truncated_and_altered_files_are_refused(backup: Path, tmp_path: Path) -> None:
@@ -195,7 +186,7 @@ def test_truncated_and_altered_files_are_refused(backup: Path, tmp_path: Path) -
     ):
         backup.write_bytes(content)
         result = utl("snapshot", "restore", backup, "--data-dir", tmp_path / "new")
-        assert (1, True) == (result.exit_code, text in result.output), result.output
+        assert_refused(result, text)
         assert not (tmp_path / "new" / "member").exists()
 
 
@@ -205,7 +196,8 @@ def test_skip_hash_check_accepts_a_bare_file_but_no_damaged_one(backup: Path, tm
     opened(restored(backup, tmp_path / "new", "--skip-hash-check")).close()
     backup.write_bytes(whole[: 3 * 4096])
     result = utl("snapshot", "restore", backup, "--data-dir", tmp_path / "other", "--skip-hash-check")
-    assert (1, True) == (result.exit_code, "damaged" in result.output or "cannot be used" in result.output)
+    assert 1 == result.exit_code
+    assert "damaged" in result.output or "cannot be used" in result.output
     assert not (tmp_path / "other" / "member").exists()
 
 
@@ -319,9 +311,9 @@ def test_a_compressed_backup_is_reported_with_the_command_to_unpack_it(tmp_path:
     packed.write_bytes(gzip.compress(b"x"))
     (tmp_path / "backup.tar").write_bytes(bytes(257) + b"ustar" + bytes(500))
     for command in (["status"], ["restore", "--data-dir", str(tmp_path / "d")]):
-        refused = CliRunner().invoke(main, ["snapshot", *command, str(packed)])
+        refused = utl("snapshot", *command, packed)
         assert refused.output.endswith(f"Error: {packed} is packed; unpack it first: gunzip '{packed}'\n")
-        assert "tar --extract --file" in CliRunner().invoke(main, ["hashkv", str(tmp_path / "backup.tar")]).output
+        assert "tar --extract --file" in utl("hashkv", tmp_path / "backup.tar").output
 
 
 def test_a_copy_on_a_read_only_disk_can_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

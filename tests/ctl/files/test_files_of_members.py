@@ -12,7 +12,7 @@ import pytest
 
 from quorate.ctl.files.backup import LACKS_WRITES
 from quorate.storage.backup import restoration
-from tests.ctl.files.test_backup import utl
+from tests.ctl.offline import utl
 from tests.storage.member import Member
 
 SUFFIXES = ("", "-wal", "-shm")

@@ -7,11 +7,10 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
 from quorate.ctl import quoratectl
-from quorate.ctl.quorateutl import main
 from quorate.testing import Node
+from tests.ctl.offline import utl
 
 
 @pytest.fixture(scope="module")
@@ -26,10 +25,6 @@ def backup(node, tmp_path_factory):
     path = tmp_path_factory.mktemp("backup") / "db"
     assert quoratectl.run(["--endpoints", node.endpoint, "snapshot", "save", str(path)]) == 0
     return path
-
-
-def utl(*words):
-    return CliRunner().invoke(main, [*map(str, words)])
 
 
 def piped(path, content):

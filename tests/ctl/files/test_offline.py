@@ -8,19 +8,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-from click.testing import CliRunner, Result
-
 from harness.deadlines import wait_until
 from harness.nodes.cluster import quorate_cluster
 from quorate.client import Client
-from quorate.ctl.quorateutl import main
 from tests.ctl.files.test_backup import ETCD_SNAPSHOT
+from tests.ctl.offline import assert_refused, utl
 
 LIVE_BYTES = 200_000
-
-
-def utl(*words: str | Path) -> Result:
-    return CliRunner().invoke(main, list(map(str, words)))
 
 
 def test_a_defragmented_member_serves_its_data_from_a_smaller_file() -> None:
@@ -43,7 +37,7 @@ def test_a_defragmented_member_serves_its_data_from_a_smaller_file() -> None:
         for same in ("3.6", "3.7"):
             assert "up-to-date" in utl("migrate", "--data-dir", node.data_dir, "--target-version", same).stderr
         refused = utl("migrate", "--data-dir", node.data_dir, "--target-version", "3.5")
-        assert (1, True) == (refused.exit_code, "cannot migrate from storage version 3.6.0 to 3.5" in refused.output)
+        assert_refused(refused, "cannot migrate from storage version 3.6.0 to 3.5")
         node.start()
         node.wait_ready()
         with Client(node.endpoint) as client:

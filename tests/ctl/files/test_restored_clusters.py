@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import Result
 
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
@@ -12,14 +12,10 @@ from harness.nodes.servers import Cluster, Node
 from quorate.client import Client, CompactedError, EtcdError, methods
 from quorate.client.txn import Txn, put
 from quorate.ctl import quoratectl
-from quorate.ctl.quorateutl import main
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.auth_pb2 import Permission
 from tests.ctl.importing import etcds
-
-
-def run(*arguments: str | Path) -> Result:
-    return CliRunner().invoke(main, list(map(str, arguments)))
+from tests.ctl.offline import assert_refused, utl
 
 
 def fill(client: Client) -> int:
@@ -42,13 +38,12 @@ def restored_as(node: Node, image: Path, *flags: str) -> Result:
     """Create the data directory of a node that was never started."""
     own = dict(zip(node.flags[::2], node.flags[1::2], strict=False))
     names = ("--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls")
-    return run("snapshot", "restore", image, *(word for name in names for word in (name, own[name])), *flags)
+    return utl("snapshot", "restore", image, *(word for name in names for word in (name, own[name])), *flags)
 
 
 @pytest.fixture(params=[servers.quorate(), *etcds()], ids=lambda product: f"{product.name}-{product.version[:6]}")
 def product(request: pytest.FixtureRequest) -> servers.Product:
-    chosen: servers.Product = request.param
-    return chosen
+    return request.param
 
 
 def new_cluster(size: int = 1) -> Cluster:
@@ -62,9 +57,9 @@ def test_a_restored_cluster_has_the_same_keys_history_and_leases(product: server
         hashed = client.call(methods.HASH_KV, rpc.HashKVRequest())
         before = client.get_prefix("")
         save(old.nodes[0], image)
-    status = json.loads(run("snapshot", "status", image, "-w", "json").stdout)
+    status = json.loads(utl("snapshot", "status", image, "-w", "json").stdout)
     assert (status["revision"], status["totalKey"]) == (revision, len(before.kvs))
-    found = json.loads(run("hashkv", image, "-w", "json").stdout)
+    found = json.loads(utl("hashkv", image, "-w", "json").stdout)
     assert found == {"hash": hashed.hash, "hashRevision": revision, "compactRevision": hashed.compact_revision}
     with new_cluster(3) as cluster:
         for node in cluster.nodes:
@@ -126,11 +121,11 @@ def refused_when_altered(image: Path, directory: Path) -> None:
         (whole[:-4096], "it is cut off"),
     ):
         other.write_bytes(content)
-        refused = run("snapshot", "restore", other, "--data-dir", directory)
-        assert (1, True) == (refused.exit_code, text in refused.output), refused.output
+        refused = utl("snapshot", "restore", other, "--data-dir", directory)
+        assert_refused(refused, text)
         assert not (directory / "member").exists()
     other.write_bytes(whole[:-32])
-    assert run("snapshot", "restore", other, "--data-dir", directory, "--skip-hash-check").exit_code == 0
+    assert utl("snapshot", "restore", other, "--data-dir", directory, "--skip-hash-check").exit_code == 0
 
 
 def test_a_bumped_revision_makes_watchers_read_again(product: servers.Product, tmp_path: Path) -> None:

@@ -7,10 +7,9 @@ from contextlib import closing
 
 import pytest
 import sqlite_utils
-from click.testing import CliRunner
 
-from quorate.ctl import quorateutl
 from quorate.storage.db import schema
+from tests.ctl.offline import utl
 from tests.storage.backup.files import written
 from tests.storage.member import Member
 
@@ -43,7 +42,7 @@ def test_quorateutl_lists_the_tables_of_a_running_member(tmp_path):
         for key in (b"a", b"b", b"a"):
             member.put(key, bytes(1000))
         member.state.commit()
-        result = CliRunner().invoke(quorateutl.main, ["tables", str(member.path), "-w", "json"])
+        result = utl("tables", member.path, "-w", "json")
         tables = {one["name"]: one for one in map(json.loads, result.stdout.splitlines())}
         assert list(tables) == ["alarm", "attachment", "auth", "history", "lease", "renewal", "state"]
         assert tables["lease"] == {"name": "lease", "rows": 0, "bytes": 0}
@@ -53,6 +52,6 @@ def test_quorateutl_lists_the_tables_of_a_running_member(tmp_path):
 
 def test_quorateutl_names_the_command_for_a_backup(tmp_path):
     with closing(Member(tmp_path / "db")) as member:
-        result = CliRunner().invoke(quorateutl.main, ["tables", str(written(member, tmp_path / "backup"))])
+        result = utl("tables", written(member, tmp_path / "backup"))
     assert result.exit_code == 1
     assert "quorateutl snapshot status" in result.output

@@ -1,0 +1,14 @@
+"""Runs `quorateutl` in the process of a test."""
+
+from click.testing import CliRunner, Result
+
+from quorate.ctl import quorateutl
+
+
+def utl(*words: object) -> Result:
+    return CliRunner().invoke(quorateutl.main, list(map(str, words)))
+
+
+def assert_refused(result: Result, text: str, status: int = 1) -> None:
+    assert status == result.exit_code, result.output
+    assert text in result.output, result.output
