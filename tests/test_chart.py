@@ -211,7 +211,8 @@ def test_texts_of_the_user_stay_texts():
 )
 def test_a_value_without_effect_is_rejected(setting, expected):
     ran = helm("template", "q", CHART, f"--set={setting}")
-    assert (1, True) == (ran.returncode, expected in ran.stderr)
+    assert 1 == ran.returncode
+    assert expected in ran.stderr
 
 
 def parent_of(directory, *aliases):

@@ -39,7 +39,8 @@ def run(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, 
 @pytest.mark.parametrize("command", sorted(quoratectl.COMMANDS))
 def test_every_command_has_help(capsys: pytest.CaptureFixture[str], command: str) -> None:
     status, out, _ = run(capsys, command, "--help")
-    assert (status, out.startswith(f"Usage: quoratectl {command}")) == (0, True)
+    assert status == 0
+    assert out.startswith(f"Usage: quoratectl {command}")
 
 
 def test_a_command_may_be_shortened_until_it_is_ambiguous(capsys: pytest.CaptureFixture[str]) -> None:
@@ -203,7 +204,8 @@ def test_tls_is_used_if_its_files_or_flags_are_given() -> None:
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish", "powershell"])
 def test_completion_scripts_call_this_program(capsys: pytest.CaptureFixture[str], shell: str) -> None:
     status, out, _ = run(capsys, "completion", shell)
-    assert (status, "_QUORATECTL_COMPLETE" in out) == (0, True)
+    assert status == 0
+    assert "_QUORATECTL_COMPLETE" in out
 
 
 def test_help_loads_no_command_and_no_grpc() -> None:
@@ -313,7 +315,8 @@ def test_help_explains_each_command_without_the_global_flags(capsys: pytest.Capt
     assert all(f"  {name} " in every for name in quoratectl.COMMANDS)
     status, out, _ = run(capsys, "help", "member", "add")
     assert (status, out) == (0, run(capsys, "member", "add", "--help")[1])
-    assert ("--learner" in out, "--endpoints" in out) == (True, False)
+    assert "--learner" in out
+    assert "--endpoints" not in out
     assert "--endpoints" in run(capsys, "options")[1]
     assert run(capsys, "help", "nosuch")[2].startswith('Error: unknown command "nosuch" for "quoratectl"')
 

@@ -360,7 +360,8 @@ def test_the_run_directory_is_removed_when_the_node_ends(start: Start, tmp_path:
     node.line("ready to serve client requests")
     assert ((tmp_path / "data" / "run").resolve() / "supervisor.sock").is_socket()
     second = start(XDG_RUNTIME_DIR=str(place))
-    assert (second.end(), "another node is running" in second.text[-1]) == (1, True)
+    assert second.end() == 1
+    assert "another node is running" in second.text[-1]
     node.process.terminate()
     node.end()
     assert list(place.iterdir()) == []

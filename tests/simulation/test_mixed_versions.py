@@ -92,7 +92,8 @@ def test_the_level_rises_when_the_last_member_is_upgraded_and_used(cluster: SimC
         install(cluster, node, levels.KNOWN)
         settle(cluster)
         error = use(cluster, node)
-        assert (errors.TOO_OLD_MEMBER.code, True) == (error.code, behind.name in error.text), error
+        assert errors.TOO_OLD_MEMBER.code == error.code, error
+        assert behind.name in error.text
     assert TOO_OLD.format(third.name) == error.text
     install(cluster, third, levels.KNOWN)
     settle(cluster)

@@ -229,7 +229,8 @@ def test_a_page_of_another_origin_reaches_no_api_with_the_certificate(door):
             with door.browser("root", http2) as root:
                 for method, path in requests:
                     answer = root.request(method, base + path, headers=page | headers)
-                    assert (answer.status_code, "your" in answer.text) == (403, True), (path, headers, answer.text)
+                    assert answer.status_code == 403, (path, headers, answer.text)
+                    assert "your" in answer.text, (path, headers, answer.text)
                 linked = root.get(f"{base}/", headers=page | headers | {"Accept": "text/html"}, follow_redirects=True)
                 assert linked.is_success
                 for own in (page | {"Origin": base, "Sec-Fetch-Site": "same-origin"}, {}):

@@ -156,6 +156,7 @@ def test_reverse_proxies_pass_all_traffic(
         assert seen == [b"v"]
         watch.cancel()
         answer = client.post("/v3/kv/range", json={"key": "bm9uZQ=="})
-        assert (answer.status_code, "kvs" in answer.json()) == (200, False)
+        assert answer.status_code == 200
+        assert "kvs" not in answer.json()
         with pytest.raises(grpc.RpcError, match="key is not provided"):
             call.unary("KV/Put", rpc_pb2.PutRequest())

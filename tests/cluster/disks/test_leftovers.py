@@ -134,4 +134,5 @@ def test_under_the_name_etcd_the_first_process_has_that_name_and_supervisorctl_f
     wait_until(lambda: control("--data-dir", node.data_dir, "status").stdout.count("RUNNING") == 4, "four services")
     assert "storage: started" in control(f"--data-dir={node.data_dir}", "restart", "storage").stdout
     unknown = control("--name", "nobody", "status")
-    assert (1, True) == (unknown.returncode, f"--data-dir {node.data_dir}" in unknown.stderr)
+    assert 1 == unknown.returncode
+    assert f"--data-dir {node.data_dir}" in unknown.stderr

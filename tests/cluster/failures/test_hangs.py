@@ -53,7 +53,8 @@ def expect_reports(node: Node, service: Service) -> None:
     assert status.dbSize, "etcdctl divides by it"
     for path in ("/livez", "/readyz", "/health"):
         code, text = page(node, path)
-        assert (503, True) == (code, complaint in text), path
+        assert 503 == code, path
+        assert complaint in text, path
 
 
 def test_each_service_is_reported_and_restarted_when_it_hangs() -> None:

@@ -22,7 +22,8 @@ def test_without_a_quorum_writes_time_out_and_serializable_reads_answer() -> Non
                 with pytest.raises(grpc.RpcError) as caught:
                     caller.unary(method, request, timeout_s=15)
                 code, text = refusal(caught.value)
-                assert (code, text.startswith(errors.TIMEOUT.text)) == ("UNAVAILABLE", True), text
+                assert code == "UNAVAILABLE", text
+                assert text.startswith(errors.TIMEOUT.text)
         assert get(survivor, b"k", serializable=True) == b"v"
         for node in cluster.nodes[1:]:
             node.start()

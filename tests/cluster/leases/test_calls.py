@@ -93,7 +93,8 @@ def test_invalid_leases_are_rejected(caller: Caller) -> None:
 @pytest.mark.parametrize("ttl", [-(1 << 63), -5, 0, 1])
 def test_a_short_ttl_is_raised_to_the_minimum(caller: Caller, ttl: int) -> None:
     granted = caller.unary("Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl))
-    assert (granted.TTL, granted.error, granted.ID > 0) == (2, "", True)
+    assert (granted.TTL, granted.error) == (2, "")
+    assert granted.ID > 0
 
 
 @pytest.mark.parametrize("lease", [-3, -(1 << 63), (1 << 63) - 1])

@@ -110,7 +110,8 @@ def _promote(cluster: Cluster) -> None:
         request = rpc.MemberAddRequest(peerURLs=[url], isLearner=True)
         number = caller.unary("Cluster/MemberAdd", request).member.ID
         status, _, text = ask(first, "POST", f"/members/promote/{number}")
-        assert (status, "in sync with leader" in text) == (412, True)
+        assert status == 412
+        assert "in sync with leader" in text
         second.flags = (*second.flags, "--initial-cluster-state", "existing")
         second.start()
         while True:

@@ -238,7 +238,8 @@ def test_a_certificate_identifies_a_user_over_grpc_but_not_the_gateway(secured: 
             assert refusal(caught.value) == ("PERMISSION_DENIED", errors.PERMISSION_DENIED.text)
             with httpx.Client(verify=secured.context) as client:
                 answer = client.post(f"https://{node.endpoint}/v3/kv/range", json={"key": "aw=="}, timeout=20)
-                assert (answer.status_code, "will be ignored" in answer.text) == (400, True)
+                assert answer.status_code == 400
+                assert "will be ignored" in answer.text
                 assert client.get(f"https://{node.endpoint}/health", timeout=20).json()["health"] == "true"
         finally:
             root.unary("Auth/AuthDisable", rpc_pb2.AuthDisableRequest())

@@ -66,7 +66,8 @@ def test_a_refusal_changes_nothing(tmp_path: Path, ports: dict[str, socket.socke
 
     def refused(text: str, *words: object) -> None:
         status, output = recover(*words)
-        assert (1, True) == (status, text in output), output
+        assert 1 == status, output
+        assert text in output
         assert [(3, 5), (3, 4)] == [state(a), state(b)]
 
     refused("b is newer than a", a, b, "--keep=a")
