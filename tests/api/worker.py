@@ -131,8 +131,7 @@ def run(scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:
 def unary(channel: grpc.aio.Channel, method: str, request: Message | bytes, **options: Any) -> Awaitable[bytes]:
     """Start a call with serialized messages."""
     body = request if isinstance(request, bytes) else request.SerializeToString()
-    call: Awaitable[bytes] = channel.unary_unary(method)(body, timeout=options.pop("timeout", TIMEOUT_S), **options)
-    return call
+    return channel.unary_unary(method)(body, timeout=options.pop("timeout", TIMEOUT_S), **options)
 
 
 async def put(channel: grpc.aio.Channel, key: bytes, value: bytes, **options: Any) -> rpc_pb2.PutResponse:

@@ -40,9 +40,7 @@ def test_a_killed_first_start_is_repeated(state: str, environment: dict[str, str
         started.wal.close()
 
 
-def test_a_kill_while_a_snapshot_replaces_the_log_keeps_term_and_vote(
-    environment: dict[str, str], tmp_path: Path
-) -> None:
+def test_a_kill_while_a_snapshot_replaces_the_log_keeps_term_and_vote(environment, tmp_path):
     original, data = tmp_path / "original", tmp_path / "place" / "data"
     subprocess.run(
         [sys.executable, "-m", begin.__module__, "entries", str(original), "new"], env=environment, check=True

@@ -159,9 +159,7 @@ def test_after_every_cut_the_log_leads_to_the_same_state() -> None:
 
 
 @pytest.mark.parametrize("number", range(8))
-def test_an_image_being_installed_leaves_the_old_or_the_new_database(
-    tmp_path: Path, number: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_image_being_installed_leaves_the_old_or_the_new_database(tmp_path, number, monkeypatch):
     member = Member(tmp_path / "other" / "db")
     for each in range(50):
         member.put(b"new", b"%d" % each)

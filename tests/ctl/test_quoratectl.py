@@ -52,9 +52,7 @@ def test_a_command_may_be_shortened_until_it_is_ambiguous(capsys: pytest.Capture
 @pytest.mark.parametrize(
     ("word", "meant"), [("ls", "get --prefix --keys-only"), ("delete", "del"), ("mermber", "member"), ("set", "put")]
 )
-def test_a_command_of_etcds_first_api_or_a_misspelled_one_names_the_right_one(
-    capsys: pytest.CaptureFixture[str], word: str, meant: str
-) -> None:
+def test_a_command_of_etcds_first_api_or_a_misspelled_one_names_the_right_one(capsys, word, meant):
     assert run(capsys, word, "a")[2].splitlines()[1] == f"Did you mean 'quoratectl {meant}'?"
 
 
@@ -127,16 +125,12 @@ def test_words_without_effect_are_named(capsys: pytest.CaptureFixture[str]) -> N
         (["watch", "a", "b", "--prefix"], 128, "`range_end` and `--prefix` are mutually exclusive"),
     ],
 )
-def test_errors_have_the_exit_status_of_etcdctl(
-    capsys: pytest.CaptureFixture[str], arguments: list[str], status: int, text: str
-) -> None:
+def test_errors_have_the_exit_status_of_etcdctl(capsys, arguments, status, text):
     ended, out, err = run(capsys, *arguments)
     assert (ended, err.splitlines()[0], out) == (status, f"Error: {text}", "")
 
 
-def test_an_unusable_tls_file_is_named_before_any_connection(
-    capsys: pytest.CaptureFixture[str], tmp_path: Path
-) -> None:
+def test_an_unusable_tls_file_is_named_before_any_connection(capsys, tmp_path):
     authority = Authority(tmp_path, "Good")
     cert, key, issued = authority.files("Own", Subject("own"), Purpose.CLIENT)
     _, other_key, _ = authority.files("Other", Subject("other"), Purpose.CLIENT)

@@ -81,9 +81,7 @@ def enter(own: Config, model: Any) -> None:
 @pytest.mark.parametrize(
     ("name", "host", "lost"), [("m4", "m4", ""), ("m4", "m4", "m3"), ("m3", "m4", "m3"), ("m4", "m3", "3")]
 )
-def test_each_change_is_made_once_and_in_order(
-    tmp_path: Path, name: str, host: str, lost: str, fault: Exception
-) -> None:
+def test_each_change_is_made_once_and_in_order(tmp_path, name, host, lost, fault):
     for cut in range(11):
         own, model = config(tmp_path / str(cut), name, host, lost), Model(cut, fault)
         try:
@@ -108,9 +106,7 @@ def test_each_change_is_made_once_and_in_order(
         ("m4", "localhost", "m3", {1, 2}, "set --initial-advertise-peer-urls"),
     ],
 )
-def test_a_refusal_changes_nothing(
-    tmp_path: Path, name: str, host: str, lost: str, running: set[int], text: str
-) -> None:
+def test_a_refusal_changes_nothing(tmp_path, name, host, lost, running, text):
     own, model = config(tmp_path, name, host, lost), Model()
     model.running = running
     with pytest.raises(DiscoveryFailed, match=text):
@@ -181,9 +177,7 @@ def test_a_learner_is_promoted_only_when_each_running_voter_has_reached_it(tmp_p
         (0, errors.PERMISSION_DENIED, {1, 2}, "--discovery-user names"),
     ],
 )
-def test_a_failure_names_its_cause_and_its_cure(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cut: int, error: Any, running: set[int], text: str
-) -> None:
+def test_a_failure_names_its_cause_and_its_cure(tmp_path, monkeypatch, cut, error, running, text):
     monkeypatch.setattr(joining, "PATIENCE_S", -1)
     model = Model(cut, EtcdError(int(error.code), error.text))
     model.running = running

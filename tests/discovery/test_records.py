@@ -48,9 +48,7 @@ def test_records_with_tls_come_first_and_those_without_are_added(monkeypatch: py
         ({SECURE: ["0 0 2380 localhost."]}, "has scheme mismatch with expected peer http://127.0.0.1:2380"),
     ],
 )
-def test_a_domain_without_this_member_is_of_no_use(
-    given: Records, sentence: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_domain_without_this_member_is_of_no_use(given, sentence, monkeypatch):
     with pytest.raises(DiscoveryFailed, match=sentence):
         found(given, monkeypatch)
 

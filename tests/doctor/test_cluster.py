@@ -154,9 +154,7 @@ def test_a_member_without_a_shown_name_is_not_removed() -> None:
     [([], [], False), (["x:1"], [], False), (["x:1", "y:1"], ["y:1"], False), (["x:1", "y:1"], [], True)],
 )
 @pytest.mark.parametrize("survivor", [alone(), without_login(alone())])
-def test_a_loss_is_advised_only_about_members_that_were_asked(
-    survivor: Report, tried: list[str], refusing: list[str], is_lost: bool
-) -> None:
+def test_a_loss_is_advised_only_about_members_that_were_asked(survivor, tried, refusing, is_lost):
     advice = str(found(survivor, failures=dict.fromkeys(tried, "refused"), refusing=set(refusing)))
     assert [is_lost] * 2 == ["recover" in advice, "does not answer" in advice]
 

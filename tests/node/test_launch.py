@@ -404,9 +404,7 @@ def test_unknown_flag_prints_the_usage_and_exits_with_2(start: Start) -> None:
         ([], {"ETCD_DATA_DIR": "x"}, "conflicting environment variable is shadowed", ""),
     ],
 )
-def test_wrong_settings_are_logged_in_etcds_words_and_exit_with_1(
-    start: Start, arguments: list[str], environment: dict[str, str], message: str, error: str
-) -> None:
+def test_wrong_settings_are_logged_in_etcds_words_and_exit_with_1(start, arguments, environment, message, error):
     node = start(*arguments, **environment)
     assert node.end() == 1
     line = json.loads(node.text[-1])
@@ -501,9 +499,7 @@ def test_a_run_directory_in_use_is_locked_against_systemds_clean_up(start: Start
     os.close(directory)
 
 
-def test_the_path_of_the_run_directory_may_contain_a_percent_sign(
-    start: Start, tmp_path: Path, short_path: Path
-) -> None:
+def test_the_path_of_the_run_directory_may_contain_a_percent_sign(start, tmp_path, short_path):
     node = start(f"--run-dir={short_path}/100%run")
     node.line("ready to serve client requests")
     wait_running(tmp_path, "storage")
@@ -516,9 +512,7 @@ def test_a_node_starts_under_small_limits(start: Start) -> None:
     node.line("ready to serve client requests")
 
 
-def test_sockets_are_in_the_data_directory_if_nothing_else_is_writable(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_sockets_are_in_the_data_directory_if_nothing_else_is_writable(tmp_path, monkeypatch):
     monkeypatch.delenv("XDG_RUNTIME_DIR", raising=False)
     monkeypatch.setattr(tempfile, "tempdir", None)
     monkeypatch.setattr(tempfile, "_get_default_tempdir", raise_missing)

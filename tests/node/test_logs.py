@@ -96,9 +96,7 @@ def test_rotated_files_are_compressed_and_still_counted(tmp_path: Path) -> None:
     assert not [left for left in tmp_path.iterdir() if left.name.startswith(".")]
 
 
-def test_an_unwritable_log_file_is_reported_once_and_causes_no_harm(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_an_unwritable_log_file_is_reported_once_and_causes_no_harm(tmp_path, capsys):
     path = tmp_path / "logs" / "etcd.log"
     path.parent.mkdir()
     handler = log_files.SharedFile(str(path))

@@ -106,18 +106,15 @@ class Member:
         return body if isinstance(body, bytes) else b"".join(body)
 
     def put(self, key: bytes, value: bytes = b"", **options: Any) -> rpc_pb2.PutResponse:
-        response: rpc_pb2.PutResponse = self.apply(Op.PUT, rpc_pb2.PutRequest(key=key, value=value, **options))
-        return response
+        return self.apply(Op.PUT, rpc_pb2.PutRequest(key=key, value=value, **options))
 
     def delete(self, key: bytes, range_end: bytes = b"", **options: Any) -> rpc_pb2.DeleteRangeResponse:
         request = rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end, **options)
-        response: rpc_pb2.DeleteRangeResponse = self.apply(Op.DELETE_RANGE, request)
-        return response
+        return self.apply(Op.DELETE_RANGE, request)
 
     def range(self, key: bytes, range_end: bytes = b"", **options: Any) -> rpc_pb2.RangeResponse:
         request = rpc_pb2.RangeRequest(key=key, range_end=range_end, **options)
-        response: rpc_pb2.RangeResponse = self.ask(Op.RANGE, request)
-        return response
+        return self.ask(Op.RANGE, request)
 
     def compact(self, revision: int, physical: bool = False) -> rpc_pb2.CompactionResponse:
         request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)

@@ -172,9 +172,7 @@ def test_the_last_bytes_of_a_paced_answer_are_its_last_part_before_the_reader_ha
     assert flow.is_over
 
 
-def test_an_answer_that_is_too_large_becomes_an_error(
-    answers: Answers, worker: FakeChannel, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_answer_that_is_too_large_becomes_an_error(answers, worker, monkeypatch):
     monkeypatch.setattr(flows, "ANSWER_BYTES_MAX", 3 * PART_BYTES)
     pieces = [b"a" * PART_BYTES] * 4
     answers.reply(Origin(1, INCARNATION, 0), 1, [Deferred(Task(0, cast(Any, lambda: pieces)))])

@@ -45,9 +45,7 @@ def test_a_checkpoint_starts_at_its_limit_and_not_before(ring: Ring) -> None:
     assert made == asked
 
 
-def test_reported_rows_are_synced_although_a_read_blocks_the_checkpoint(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_reported_rows_are_synced_although_a_read_blocks_the_checkpoint(tmp_path, monkeypatch):
     synced: list[str] = []
     fsync = os.fsync
 
@@ -125,9 +123,7 @@ def test_a_full_disk_rejects_local_writes_and_raises_no_cluster_alarm(ring: Ring
     assert not ring.consensus.of(Kind.PROPOSE)
 
 
-def test_with_a_full_disk_a_member_lags_once_its_memory_limit_is_reached(
-    ring: Ring, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_with_a_full_disk_a_member_lags_once_its_memory_limit_is_reached(ring, monkeypatch):
     monkeypatch.setattr(commits, "PENDING_BYTES_MAX", 1000)
     put_more_than_fits(ring)
     ring.until(lambda: ring.service.commits.is_swamped)
@@ -141,9 +137,7 @@ def test_with_a_full_disk_a_member_lags_once_its_memory_limit_is_reached(
 
 @pytest.mark.parametrize("range_end", [b"", b"\0"], ids=["a key", "an interval"])
 @pytest.mark.parametrize("is_rewound", [False, True])
-def test_a_full_disk_does_not_change_the_result_of_reads_of_the_past(
-    ring: Ring, range_end: bytes, is_rewound: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_full_disk_does_not_change_the_result_of_reads_of_the_past(ring, range_end, is_rewound, monkeypatch):
     if not is_rewound:
         monkeypatch.setattr(kvstore, "REWOUND_REVISIONS_MIN", 0)
     ring.entry(put(b"old", b"1"), put(b"old", b"2"))
@@ -180,9 +174,7 @@ TAKES_ROOM = {
 
 
 @pytest.mark.parametrize("command", TAKES_ROOM.values(), ids=TAKES_ROOM)
-def test_with_a_full_disk_no_waiting_request_is_forgotten(
-    ring: Ring, command: bytes, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_with_a_full_disk_no_waiting_request_is_forgotten(ring, command, monkeypatch):
     monkeypatch.setattr(ranges, "INLINE_KEYS_MAX", 0)
     monkeypatch.setattr(commits, "DISK_FULL_S", 0.1)
     execute = ring.state.database.connection.execute

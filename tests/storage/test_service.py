@@ -343,9 +343,7 @@ def test_many_free_pages_are_released_after_a_start(ring: Ring) -> None:
     assert ring.state.database.size_bytes == ring.state.database.size_in_use_bytes
 
 
-def test_a_failed_background_verification_does_not_count_as_success(
-    ring: Ring, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_failed_background_verification_does_not_count_as_success(ring, monkeypatch):
     def mistake(*_: object) -> None:
         raise OSError("the clock has gone")
 
@@ -356,9 +354,7 @@ def test_a_failed_background_verification_does_not_count_as_success(
         ring.until(lambda: False)
 
 
-def test_an_entry_that_takes_long_is_counted_and_logged(
-    ring: Ring, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_entry_that_takes_long_is_counted_and_logged(ring, caplog, monkeypatch):
     ring.entry(put(b"a", b"1"))
     ring.results()
     assert ring.service.slow_applies == 0

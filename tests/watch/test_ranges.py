@@ -32,9 +32,7 @@ def ranges(draw: st.DrawFn) -> tuple[bytes, bytes]:
 
 
 @given(st.lists(st.tuples(ranges(), st.booleans())), st.lists(KEYS, max_size=20))
-def test_a_key_is_found_in_exactly_the_ranges_that_contain_it(
-    steps: list[tuple[tuple[bytes, bytes], bool]], keys: list[bytes]
-) -> None:
+def test_a_key_is_found_in_exactly_the_ranges_that_contain_it(steps, keys):
     found: Ranges[int] = Ranges()
     twin: dict[int, tuple[bytes, bytes]] = {}
     for number, ((key, range_end), removes) in enumerate(steps, 1000):

@@ -14,9 +14,7 @@ commands = st.lists(st.tuples(st.sampled_from(list(Op)), st.binary(max_size=20),
 
 
 @given(st.lists(st.tuples(st.integers(0, 2**64 - 1), commands), max_size=5))
-def test_chunks_and_commands_of_an_entry_can_be_unpacked(
-    chunks: list[tuple[int, list[tuple[Op, bytes, bytes]]]],
-) -> None:
+def test_chunks_and_commands_of_an_entry_can_be_unpacked(chunks):
     origin = Origin(2**64 - 1, 2**32 - 1, 7)
     payload = b"".join(
         messages.pack_chunk(origin, number, [messages.pack_command(op, body, who) for op, who, body in items])

@@ -152,9 +152,7 @@ def test_a_frame_larger_than_the_kernels_buffer_arrives_whole(sides: list[Side])
 
 
 @pytest.mark.parametrize("old", [0, 1])
-def test_a_neighbour_without_lanes_is_served_over_libzmq(
-    tmp_path: Path, old: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_neighbour_without_lanes_is_served_over_libzmq(tmp_path, old, monkeypatch):
     """This happens while the parts of a node are restarted one by one with another version."""
     made = []
     for number, (own, peer) in enumerate([(API, STORAGE), (STORAGE, API)]):

@@ -168,9 +168,7 @@ async def test_a_chunk_of_an_earlier_worker_is_not_wanted() -> None:
 
 @pytest.mark.parametrize("is_given_up", [True, False])
 @pytest.mark.parametrize("change", ["Add", "Remove", "Update", "Promote"])
-async def test_a_change_of_members_waits_for_a_leader_only_as_long_as_its_client(
-    change: str, is_given_up: bool
-) -> None:
+async def test_a_change_of_members_waits_for_a_leader_only_as_long_as_its_client(change, is_given_up):
     async with worker() as w:
         w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
         await until(lambda: not w.ring.has_leader)

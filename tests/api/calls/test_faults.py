@@ -35,8 +35,7 @@ async def breaks_later(*_: Any, **__: Any) -> Any:
 
 def streamed(channel: grpc.aio.Channel, method: str, request: Message) -> Awaitable[bytes]:
     """Return the first response of a streaming call."""
-    read: Awaitable[bytes] = channel.unary_stream(method)(request.SerializeToString(), timeout=TIMEOUT_S).read()
-    return read
+    return channel.unary_stream(method)(request.SerializeToString(), timeout=TIMEOUT_S).read()
 
 
 def told(caplog: pytest.LogCaptureFixture) -> list[str]:
@@ -67,9 +66,7 @@ PLACES: dict[str, tuple[object, str, Any, Callable[[grpc.aio.Channel], Awaitable
 
 
 @pytest.mark.parametrize("place", PLACES)
-async def test_a_bug_fails_one_call_and_is_logged(
-    place: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_a_bug_fails_one_call_and_is_logged(place, monkeypatch, caplog):
     caplog.set_level(logging.INFO)
     target, name, substitute, call = PLACES[place]
     async with worker() as door, door.channel() as channel:

@@ -193,9 +193,7 @@ def test_a_certificate_is_a_public_key(tmp_path: Path, method: str, with_private
         ({"username": "alice"}, False),
     ],
 )
-def test_tokens_of_other_issuers_are_verified_as_by_etcd(
-    tmp_path: Path, claims: dict[str, object], is_good: bool
-) -> None:
+def test_tokens_of_other_issuers_are_verified_as_by_etcd(tmp_path, claims, is_good):
     private, _ = keys(tmp_path, "HS256")
     token = jwt.encode(claims, Path(private).read_bytes(), "HS256")
     tokens = JsonWebTokens(JwtSettings("HS256", "", private))

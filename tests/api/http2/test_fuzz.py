@@ -126,9 +126,7 @@ VALUES = st.one_of(st.sampled_from((b"", b"trailers", b"application/grpc", b"y" 
 
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.lists(st.tuples(NAMES, VALUES, st.booleans()), max_size=8), max_size=8), st.booleans())
-def test_header_blocks_are_decoded_as_by_the_hpack_library(
-    lists: list[list[tuple[bytes, bytes, bool]]], huffman: bool
-) -> None:
+def test_header_blocks_are_decoded_as_by_the_hpack_library(lists, huffman):
     encoder, plain = Encoder(), Decoder()
     decoder = HeadDecoder(Limits(), UNARY)
     for fields in lists:

@@ -145,9 +145,7 @@ async def test_a_flood_ends_its_own_connection_and_no_other(name: str) -> None:
         assert (await get(channel, b"before")).kvs
 
 
-async def test_connections_that_use_too_much_memory_are_closed(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_connections_that_use_too_much_memory_are_closed(monkeypatch, caplog):
     begun = frames.PREFACE + frames.settings({}) + frames.frame(frames.HEADERS, 4, 1, POST_PUT)
     async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
         await put(channel, b"before", b"v")

@@ -122,9 +122,7 @@ async def test_a_client_over_tls_may_ping_at_any_time(authority: Authority) -> N
 
 
 @pytest.mark.parametrize(("client_cert_auth", "name"), [(True, "alice"), (False, "")])
-async def test_calls_have_the_common_name_of_the_clients_certificate(
-    authority: Authority, client_cert_auth: bool, name: str
-) -> None:
+async def test_calls_have_the_common_name_of_the_clients_certificate(authority, client_cert_auth, name):
     names: list[str] = []
 
     def who(body: bytes, context: Context, done: Done, expires_at: float | None) -> None:
@@ -141,9 +139,7 @@ async def test_calls_have_the_common_name_of_the_clients_certificate(
     assert names == [name, name]
 
 
-async def test_bad_certificates_are_rejected_with_a_reason_and_others_served(
-    authority: Authority, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_bad_certificates_are_rejected_with_a_reason_and_others_served(authority, tmp_path, caplog):
     stranger = Authority(tmp_path, "other")
     now = datetime.now(UTC)
     good = authority.files("alice", Subject("alice"), Purpose.CLIENT)
@@ -169,9 +165,7 @@ async def test_bad_certificates_are_rejected_with_a_reason_and_others_served(
     assert len(causes(caplog)) == len(shown)
 
 
-async def test_a_client_refuses_a_server_for_another_host(
-    authority: Authority, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_a_client_refuses_a_server_for_another_host(authority, caplog):
     cert, key, _ = authority.files("elsewhere", Subject("x", ("elsewhere.example",)), Purpose.SERVER)
     port = make_port(authority, cert_file=cert, key_file=key)
     caplog.set_level(logging.WARNING, "quorate")
@@ -191,9 +185,7 @@ async def test_a_client_refuses_a_server_for_another_host(
         (b"\x00\xff garbage", b""),
     ],
 )
-async def test_a_connection_without_tls_is_rejected_with_one_log_line(
-    authority: Authority, said: bytes, answer: bytes | None, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_a_connection_without_tls_is_rejected_with_one_log_line(authority, said, answer, caplog):
     def say(w: Worker) -> bytes:
         with socket.create_connection(w.host_and_port, timeout=20) as connection:
             connection.sendall(said)
@@ -213,9 +205,7 @@ async def test_a_connection_without_tls_is_rejected_with_one_log_line(
     assert causes(caplog)[0].startswith("tls: ")
 
 
-async def test_a_client_without_a_handshake_is_disconnected(
-    authority: Authority, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_a_client_without_a_handshake_is_disconnected(authority, monkeypatch, caplog):
     monkeypatch.setattr(encrypted, "HANDSHAKE_TIMEOUT_S", 0.05)
     caplog.set_level(logging.WARNING, "quorate")
     async with worker(tls=make_port(authority)) as w:
@@ -225,9 +215,7 @@ async def test_a_client_without_a_handshake_is_disconnected(
     assert causes(caplog) == ["tls: handshake timeout"]
 
 
-async def test_the_oldest_pending_handshake_is_dropped_for_a_new_client(
-    authority: Authority, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_the_oldest_pending_handshake_is_dropped_for_a_new_client(authority, monkeypatch):
     monkeypatch.setattr(encrypted, "HANDSHAKES_MAX", 2)
     port = make_port(authority)
 

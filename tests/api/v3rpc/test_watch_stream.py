@@ -44,9 +44,7 @@ def test_ids_are_counted_from_zero_and_skip_those_in_use(world: WatchWorld, clie
     assert created == [0, 1, 2, 3]
 
 
-def test_permissions_of_few_watch_requests_are_checked_at_a_time(
-    world: WatchWorld, client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_permissions_of_few_watch_requests_are_checked_at_a_time(world, client, monkeypatch):
     monkeypatch.setattr(watch_stream, "CHECKS_MAX", 3)
     for _ in range(10):
         client.create(b"a")
@@ -96,9 +94,7 @@ def test_an_id_in_use_is_refused_and_the_stream_goes_on(world: WatchWorld, clien
         (b"a", b"", -1, "etcdserver: mvcc: required revision has been compacted"),
     ],
 )
-def test_an_impossible_watcher_is_rejected(
-    world: WatchWorld, client: Client, key: bytes, range_end: bytes, start_revision: int, reason: str
-) -> None:
+def test_an_impossible_watcher_is_rejected(world, client, key, range_end, start_revision, reason):
     client.create(key, range_end, start_revision=start_revision)
     world.run()
     assert fields(client.responses[0]) == {
@@ -239,9 +235,7 @@ def test_progress_is_sent_to_idle_watchers_that_requested_it(world: WatchWorld, 
     assert [response.watch_id for response in client.responses[5:]] == [0, 1]
 
 
-def test_a_large_response_is_fragmented_between_events_on_request(
-    world: WatchWorld, client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_large_response_is_fragmented_between_events_on_request(world, client, monkeypatch):
     client.stream._response_bytes_max = 70
     client.create(b"a", b"b", fragment=True)
     client.create(b"a", b"b")
@@ -255,9 +249,7 @@ def test_a_large_response_is_fragmented_between_events_on_request(
     assert [len(response.events) for response in client.of(1)] == [0, 9]
 
 
-def test_a_client_that_does_not_read_is_held_and_misses_nothing(
-    world: WatchWorld, client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_client_that_does_not_read_is_held_and_misses_nothing(world, client, monkeypatch):
     monkeypatch.setattr(watch_stream, "QUEUE_BYTES_MAX", 2000)
     other = world.client()
     for one in (client, other):

@@ -55,9 +55,7 @@ WRITES: dict[str, Callable[[Client], object]] = {
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-def test_a_write_with_a_lost_answer_is_not_repeated(
-    forgetful: tuple[Forgetful, Client], write: Callable[[Client], object]
-) -> None:
+def test_a_write_with_a_lost_answer_is_not_repeated(forgetful, write):
     """jetcd #1444, etcd #18424 and #14890: transactions with a lost answer were applied twice."""
     handler, client = forgetful
     with pytest.raises(OutcomeUnknownError):

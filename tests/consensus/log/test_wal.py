@@ -75,9 +75,7 @@ def test_a_restart_finds_entries_and_hard_state(tmp_path: Path) -> None:
     wal.close()
 
 
-def test_entries_of_a_killed_process_are_synced_before_they_count(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_entries_of_a_killed_process_are_synced_before_they_count(tmp_path, monkeypatch):
     wal = create(tmp_path)
     wal.append(entries(1, 1), HardState(1, 9, 0))
     crash(wal)
@@ -206,9 +204,7 @@ def test_a_crash_before_the_old_segments_are_removed_does_not_revive_them(tmp_pa
     assert not old.exists()
 
 
-def test_term_and_vote_survive_an_interrupted_reset_and_a_failing_disk(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_term_and_vote_survive_an_interrupted_reset_and_a_failing_disk(tmp_path, monkeypatch):
     """The segment of the reset exists but is empty. Only the replaced segments still hold term and vote."""
     wal = create(tmp_path)
     wal.append(entries(1, 3), HardState(3, 5, 3))
@@ -539,9 +535,7 @@ def with_a_bad_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "pread", piece)
 
 
-def test_an_unreadable_page_is_reported_as_damage_with_its_place(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_unreadable_page_is_reported_as_damage_with_its_place(tmp_path, monkeypatch):
     """Without a check, SIGBUS would end the process, and no message would name the file."""
     wal = create(tmp_path)
     wal.append(entries(1, 5, size=8000), HardState(1, 9, 0))
@@ -556,9 +550,7 @@ def test_an_unreadable_page_is_reported_as_damage_with_its_place(
     recover(tmp_path).close()
 
 
-def test_a_segment_that_cannot_be_created_reports_the_systems_error(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_segment_that_cannot_be_created_reports_the_systems_error(tmp_path, monkeypatch):
     """A read-only disk must not be reported as a full database."""
     wal = create(tmp_path)
     wal._store.close()

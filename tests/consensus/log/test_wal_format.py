@@ -161,9 +161,7 @@ def test_a_segment_without_a_header_is_refused(data: bytes) -> None:
         SegmentHeader.unpack("f", data)
 
 
-def test_a_search_finds_matches_across_its_pieces(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_search_finds_matches_across_its_pieces(monkeypatch):
     """Does not use `mmap.find`, which may read beyond the mapping before Python 3.11.4 (CPython gh-105235)."""
     dice = Random(seeds.fixed(7))
     data = bytes(dice.choice(b"ab") for _ in range(2000))

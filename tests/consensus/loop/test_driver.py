@@ -6,8 +6,6 @@ import asyncio
 import ssl
 from pathlib import Path
 
-import pytest
-
 from harness.deadlines import until
 from harness.fakes.neighbours import FakeApi, FakeStorage, grown
 from quorate.consensus.member import Host
@@ -94,9 +92,7 @@ async def test_metrics_have_etcds_names(tmp_path: Path) -> None:
         assert "etcd_disk_wal_write_duration_seconds_bucket" in text
 
 
-async def test_a_blocked_neighbour_causes_only_one_pending_retry(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_blocked_neighbour_causes_only_one_pending_retry(tmp_path, monkeypatch):
     async with member(tmp_path) as driver:
         loop = asyncio.get_running_loop()
         tries: list[float] = []

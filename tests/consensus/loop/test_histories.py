@@ -34,9 +34,7 @@ TWO = "default=http://localhost:2380,other=http://localhost:1"
         ((9, 3), Verdict.LOST, Verdict.AHEAD),
     ],
 )
-def test_the_term_of_the_last_applied_entry_decides(
-    applied: tuple[int, int], verdict: Verdict, beside_a_new_log: Verdict
-) -> None:
+def test_the_term_of_the_last_applied_entry_decides(applied, verdict, beside_a_new_log):
     core = make_core([1, 1, 2, 3], commit=3)
     assert compare_history(core, Applied(*applied), False, None) is verdict
     assert compare_history(core, Applied(*applied), True, None) is beside_a_new_log
@@ -115,9 +113,7 @@ class NamedStorage(PlacedStorage):
 
 @pytest.mark.parametrize("witness", ["none", "the same", "another", "of a restore"])
 @pytest.mark.parametrize("cluster", ["none", "the same", "another"])
-async def test_a_database_at_an_entry_of_this_log_needs_its_lineage_too(
-    tmp_path: Path, cluster: str, witness: str
-) -> None:
+async def test_a_database_at_an_entry_of_this_log_needs_its_lineage_too(tmp_path, cluster, witness):
     async with member(tmp_path) as driver:
         with FakeStorage(tmp_path, []) as first, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)

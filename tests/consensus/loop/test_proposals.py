@@ -126,9 +126,7 @@ def test_an_overloaded_leader_refuses_at_once(member: ProposingMember) -> None:
 
 
 @pytest.mark.parametrize("ended_by", ["a leader", "time"])
-def test_only_chunks_that_still_wait_count_towards_the_limit(
-    member: ProposingMember, monkeypatch: pytest.MonkeyPatch, ended_by: str
-) -> None:
+def test_only_chunks_that_still_wait_count_towards_the_limit(member, monkeypatch, ended_by):
     monkeypatch.setattr(under_test, "HELD_BYTES_MAX", 2 * len(chunk(1)))
     for _ in range(2):
         member.worker.sent.clear()
@@ -157,9 +155,7 @@ def test_expired_chunks_are_rejected_and_never_proposed(member: ProposingMember)
 
 
 @pytest.mark.parametrize(("refusal", "told"), [(Refusal.OVERLOADED, [(1, FULL), (2, FULL)]), (Refusal.NOT_LEADER, [])])
-def test_a_leader_elsewhere_may_refuse_an_entry_later(
-    member: ProposingMember, refusal: Refusal, told: list[tuple[int, int]]
-) -> None:
+def test_a_leader_elsewhere_may_refuse_an_entry_later(member, refusal, told):
     member.add(chunk(1), chunk(2))
     member.turn()
     ((ref, _),) = member.entries
@@ -273,9 +269,7 @@ def test_a_chunk_that_waited_is_dropped_if_its_clients_gave_up(member: Proposing
 
 
 @pytest.mark.parametrize("reason", REASONS)
-def test_a_worker_that_does_not_answer_loses_its_chunks_and_delays_others_briefly(
-    member: ProposingMember, reason: str
-) -> None:
+def test_a_worker_that_does_not_answer_loses_its_chunks_and_delays_others_briefly(member, reason):
     delay(member, reason)
     member.refusal = None
     member.ask()
@@ -333,9 +327,7 @@ def test_no_repeated_chunk_passes_a_newer_one(member: ProposingMember, fates: tu
 
 
 @pytest.mark.parametrize(("bound", "term", "goes_on"), [(1, 1, True), (1, 2, False), (0, 2, True)])
-def test_a_decision_of_a_leaders_storage_holds_only_in_its_term(
-    member: ProposingMember, bound: int, term: int, goes_on: bool
-) -> None:
+def test_a_decision_of_a_leaders_storage_holds_only_in_its_term(member, bound, term, goes_on):
     """A new leader gives each lease its whole time again, so an older decision to expire it is void."""
     number = term_mark(bound) | 1
     member.refusal = Refusal.TRANSFERRING

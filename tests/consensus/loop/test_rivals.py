@@ -63,9 +63,7 @@ def test_a_history_that_had_another_member_is_kept(hello: Hello) -> None:
 
 
 @pytest.mark.parametrize("roster", [[], ["http://localhost:2380"]])
-async def test_only_a_founder_that_has_asked_nobody_yields_to_a_stray_member_of_another_cluster(
-    tmp_path, roster
-) -> None:
+async def test_only_a_founder_that_has_asked_nobody_yields_to_a_stray_member_of_another_cluster(tmp_path, roster):
     async with member(tmp_path, roster=roster) as driver:
         evidence = driver.other_history_in(replace(FOREIGN, has_other_leader=False))
         assert (evidence is None) == bool(roster)

@@ -112,9 +112,7 @@ async def test_a_write_and_a_call_wait_for_the_stream_to_a_known_leader(tmp_path
             await until(lambda: [1, 1] == sent())
 
 
-async def test_messages_from_before_a_restart_of_storage_are_ignored(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_messages_from_before_a_restart_of_storage_are_ignored(tmp_path, monkeypatch):
     async with member(tmp_path) as driver:
         await until(lambda: driver.core.commit_index > 0)
         stream = driver.stream
@@ -220,9 +218,7 @@ async def test_a_read_without_an_answer_of_the_leader_is_rejected_in_time(tmp_pa
             assert not driver.reads._requested
 
 
-async def test_a_full_disk_keeps_the_log_longer_and_does_not_end_the_member(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_full_disk_keeps_the_log_longer_and_does_not_end_the_member(tmp_path, monkeypatch):
     async with member(tmp_path) as driver:
         await until(lambda: driver.core.commit_index > 0)
         retention = driver._retention

@@ -55,9 +55,7 @@ def test_only_received_snapshots_up_to_the_applied_index_are_deleted(tmp_path: P
     assert {made, received_path(tmp_path, 10)} == set(tmp_path.iterdir())
 
 
-async def test_a_new_snapshot_at_the_same_index_is_kept_when_the_old_one_goes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_new_snapshot_at_the_same_index_is_kept_when_the_old_one_goes(tmp_path, monkeypatch):
     async with member(tmp_path) as driver:
         snapshots = driver.snapshots
         await until(lambda: driver.seen_index >= 1)
@@ -88,9 +86,7 @@ async def test_an_old_snapshot_is_dropped_if_storage_ends_before_the_next_one(tm
         assert snapshots.held_index() is None
 
 
-async def test_a_snapshot_requested_before_storage_connects_is_requested_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_snapshot_requested_before_storage_connects_is_requested_again(tmp_path, monkeypatch):
     async with member(tmp_path) as driver:
         loop = asyncio.get_running_loop()
         snapshots = driver.snapshots
@@ -102,9 +98,7 @@ async def test_a_snapshot_requested_before_storage_connects_is_requested_again(
 
 
 @pytest.mark.parametrize("is_first_request", [True, False])
-async def test_a_request_in_the_middle_of_a_restart_of_storage_is_not_lost(
-    tmp_path, monkeypatch, is_first_request
-) -> None:
+async def test_a_request_in_the_middle_of_a_restart_of_storage_is_not_lost(tmp_path, monkeypatch, is_first_request):
     """The channel knows the new storage after its first greeting, and drops what is sent until the second."""
     async with member(tmp_path) as driver:
         snapshots, channel = driver.snapshots, driver.stream.channel
@@ -121,9 +115,7 @@ async def test_a_request_in_the_middle_of_a_restart_of_storage_is_not_lost(
         assert 9 in received
 
 
-async def test_a_snapshot_older_than_the_members_log_is_not_sent_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_snapshot_older_than_the_members_log_is_not_sent_again(tmp_path, monkeypatch):
     """The member would reject it and request it again, for as long as the snapshot exists."""
     async with member(tmp_path) as driver:
         snapshots = driver.snapshots
@@ -230,9 +222,7 @@ class Frames:
 
 
 @pytest.mark.parametrize("name", ["fdatasync", "fsync"])
-async def test_a_snapshot_with_a_failed_disk_write_is_not_installed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
-) -> None:
+async def test_a_snapshot_with_a_failed_disk_write_is_not_installed(tmp_path, monkeypatch, name):
     """The kernel reports a failed write only once. The last sync of the file succeeds all the same."""
     async with member(tmp_path) as driver:
         directory = tmp_path / "images"

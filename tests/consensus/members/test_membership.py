@@ -30,7 +30,6 @@ from quorate.consensus.members.rules import Rules, check_add, check_remove, chec
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind
 from quorate.wire import errors, limits
-from quorate.wire.errors import EtcdError
 from quorate.wire.limits import NO_LIMIT, Limit
 from tests.refusals import error_of, fails
 
@@ -196,9 +195,7 @@ WITH_LEARNER = Membership(1, 1, ConfState((1,), (), (2,)), {1: A, 2: Member(2, B
         (WITH_LEARNER, False, STRICT, {1}, None),
     ],
 )
-def test_conditions_for_a_new_member(
-    membership: Membership, is_learner: bool, rules: Rules, active: set[int], expected: EtcdError | None
-) -> None:
+def test_conditions_for_a_new_member(membership, is_learner, rules, active, expected):
     assert expected == error_of(check_add, membership, ["http://new:2380"], is_learner, rules, active)
 
 
@@ -223,9 +220,7 @@ def test_a_voter_can_be_added_with_one_of_five_down_but_not_one_of_three() -> No
         (UNSTARTED, 3, STRICT, {1, 2}, None),
     ],
 )
-def test_conditions_for_a_removal(
-    membership: Membership, number: int, rules: Rules, active: set[int], expected: EtcdError | None
-) -> None:
+def test_conditions_for_a_removal(membership, number, rules, active, expected):
     assert expected == error_of(check_remove, membership, number, rules, active)
 
 

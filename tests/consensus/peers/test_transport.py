@@ -184,9 +184,7 @@ async def test_round_trips_are_measured_on_plain_and_on_encrypted_connections(au
             assert 0 < durations.total / sum(durations.counts) < 5
 
 
-async def test_members_with_generated_certificates_exchange_messages(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_members_with_generated_certificates_exchange_messages(tmp_path, caplog):
     def made(name: str) -> policy.TlsFiles:
         return policy.peer_side(Config(data_dir=str(tmp_path / name), peer_auto_tls=True))
 
@@ -224,9 +222,7 @@ async def test_members_with_generated_certificates_exchange_messages(
     assert made("one") == sides[0]
 
 
-async def test_a_plain_member_is_reached_by_one_with_certificates(
-    authority: Authority, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_a_plain_member_is_reached_by_one_with_certificates(authority, caplog):
     caplog.set_level(logging.WARNING, "quorate")
     async with connected(good_files(authority, "one"), PLAIN) as (one, two):
         await active(one, two)
@@ -301,9 +297,7 @@ async def test_a_bad_certificate_excludes_only_its_own_member(
         assert not three.heard
 
 
-async def test_the_log_names_plain_text_on_a_tls_port_and_the_reverse(
-    authority: Authority, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_the_log_names_plain_text_on_a_tls_port_and_the_reverse(authority, caplog):
     wanted = {"tls: first record does not look like a TLS handshake", "a TLS handshake on a port without TLS"}
     caplog.set_level(logging.WARNING, "quorate")
     async with connected(good_files(authority, "one"), PLAIN) as (one, two):

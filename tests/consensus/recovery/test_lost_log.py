@@ -45,9 +45,7 @@ def test_a_learner_asks_for_its_vote_once_a_second(tmp_path: Path) -> None:
     assert made.rejoining.is_recovering
 
 
-def test_under_constant_writes_a_member_catches_up_to_the_previous_tick(
-    tmp_path: Path,
-) -> None:
+def test_under_constant_writes_a_member_catches_up_to_the_previous_tick(tmp_path):
     made = Situation(tmp_path, *[LEARNER] * 30)
     for commit_index in range(10, 30, 5):
         made.core.commit_index = commit_index

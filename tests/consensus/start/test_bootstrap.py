@@ -367,9 +367,7 @@ def test_another_token_founds_a_new_cluster_beside_a_running_one(tmp_path: Path)
     start.wal.abandon()
 
 
-def test_a_restart_with_new_peer_urls_logs_the_command_to_change_them(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_restart_with_new_peer_urls_logs_the_command_to_change_them(tmp_path, caplog):
     """For example, if the members of a plain cluster are restarted with TLS."""
     begin(tmp_path).wal.abandon()
     begin(tmp_path).wal.abandon()

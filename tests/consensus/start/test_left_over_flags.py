@@ -188,9 +188,7 @@ def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(("origin", "disk", "peers"), list(product(ORIGINS, DISKS, PEERS)))
-def test_no_left_over_flag_leaves_a_second_history(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, origin: str, disk: str, peers: str
-) -> None:
+def test_no_left_over_flag_leaves_a_second_history(tmp_path, monkeypatch, origin, disk, peers):
     for number, flags in enumerate(product(EXTRAS, ("new", "existing"), (ALL, SHORT))):
         extra, state, listed = flags
         site = Site(tmp_path / str(number), origin)
@@ -246,9 +244,7 @@ def test_a_refused_force_changes_nothing(tmp_path: Path, disk: str, text: str) -
 
 @pytest.mark.parametrize("advertised", [URLS[:1], ["http://localhost:2380"], ["http://127.0.0.9:2380"]])
 @pytest.mark.parametrize("answering", list(product((False, True), repeat=3)))
-def test_force_is_refused_beside_any_voter_unless_the_data_is_a_copy(
-    tmp_path: Path, answering: tuple[bool, ...], advertised: list[str]
-) -> None:
+def test_force_is_refused_beside_any_voter_unless_the_data_is_a_copy(tmp_path, answering, advertised):
     site = Site(tmp_path, ORIGINS[0])
     site.prepare("whole", site.own)
     known = Known(site.cluster.cluster_id, site.cluster.ordered())

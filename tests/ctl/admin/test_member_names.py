@@ -33,9 +33,7 @@ def test_an_ambiguous_or_empty_name_is_refused(word: str, text: str) -> None:
 
 @pytest.mark.parametrize("is_reached", [True, False])
 @pytest.mark.parametrize("command", ["move-leader", "member remove", "member promote", "member update"])
-def test_an_unknown_word_gets_the_error_of_etcdctl(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, command: str, is_reached: bool
-) -> None:
+def test_an_unknown_word_gets_the_error_of_etcdctl(capsys, monkeypatch, command, is_reached):
     def late(*_: object) -> None:
         raise Failure("context deadline exceeded")
 

@@ -231,9 +231,7 @@ def test_the_log_may_be_elsewhere(backup: Path, tmp_path: Path) -> None:
         (("--initial-cluster", "a"), 'empty URL given for "a"'),
     ],
 )
-def test_flags_are_checked_as_by_a_founding_member(
-    backup: Path, tmp_path: Path, flags: tuple[str, str], text: str
-) -> None:
+def test_flags_are_checked_as_by_a_founding_member(backup, tmp_path, flags, text):
     words = ("--data-dir", tmp_path / "new", "--initial-cluster", THREE, *flags)
     result = utl("snapshot", "restore", backup, *words)
     assert result.exit_code

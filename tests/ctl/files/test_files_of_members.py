@@ -46,14 +46,11 @@ def copied(member: Member, directory: Path, *suffixes: str) -> Path:
 def status(path: Path) -> dict[str, int]:
     result = utl("snapshot", "status", path, "-w", "json")
     assert result.exit_code == 0, result.output
-    answer: dict[str, int] = json.loads(result.stdout)
-    return answer
+    return json.loads(result.stdout)
 
 
 @pytest.mark.parametrize("suffixes", [("", "-wal"), SUFFIXES])
-def test_rows_that_exist_only_in_the_wal_are_read_and_restored(
-    member: Member, tmp_path: Path, suffixes: tuple[str, ...]
-) -> None:
+def test_rows_that_exist_only_in_the_wal_are_read_and_restored(member, tmp_path, suffixes):
     path = copied(member, tmp_path / "copy", *suffixes)
     assert (200, 201) == (status(path)["totalKey"], status(path)["revision"])
     hashed = utl("hashkv", path, "-w", "json")
@@ -109,9 +106,7 @@ def test_a_database_and_a_wal_of_different_times_are_rejected(member: Member, tm
 
 
 @pytest.mark.parametrize("suffixes", [("",), ("", "-wal"), SUFFIXES])
-def test_files_on_a_read_only_file_system_are_read(
-    member: Member, tmp_path: Path, suffixes: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_files_on_a_read_only_file_system_are_read(member, tmp_path, suffixes, monkeypatch):
     path = copied(member, tmp_path / "copy", *suffixes)
     monkeypatch.setattr(os, "access", lambda _path, _mode: False)
     assert (200 if "-wal" in suffixes else 100) == status(path)["totalKey"]

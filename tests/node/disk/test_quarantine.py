@@ -5,8 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 
-import pytest
-
 from quorate.node.disk import quarantine
 
 
@@ -44,9 +42,7 @@ def test_a_healthy_member_gets_no_quarantine_directory(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
-def test_the_newest_files_are_kept_after_the_clock_was_set_back(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_newest_files_are_kept_after_the_clock_was_set_back(tmp_path, monkeypatch):
     for number in range(5):
         damage(tmp_path, f"{number}")
         quarantine.mark_replaced(tmp_path)

@@ -43,9 +43,7 @@ def test_init_system_may_listen_on_an_abstract_address() -> None:
 
 
 @pytest.mark.parametrize(("status", "healthy"), [(200, True), (503, False)])
-def test_check_contacts_the_node_without_a_proxy_and_prints_its_answer(
-    status: int, healthy: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_check_contacts_the_node_without_a_proxy_and_prints_its_answer(status, healthy, monkeypatch):
     """Docker sets the proxy of a company's network in every container."""
     monkeypatch.setenv("http_proxy", "http://127.0.0.1:9")
 

@@ -266,9 +266,7 @@ def test_a_malformed_discovery_section_is_rejected(tmp_path: Path, text: str) ->
         ("peer-transport-security: {skip-client-san-verification: yes}", "peer_skip_client_san_verification", True),
     ],
 )
-def test_values_of_a_file_are_parsed_by_the_type_of_their_setting(
-    tmp_path: Path, line: str, attribute: str, value: object
-) -> None:
+def test_values_of_a_file_are_parsed_by_the_type_of_their_setting(tmp_path, line, attribute, value):
     assert getattr(from_file(tmp_path, line + "\n"), attribute) == value
 
 
@@ -379,9 +377,7 @@ def test_the_sample_configuration_of_etcd_starts_a_node(tmp_path: Path, release:
         ("debug", "true", ["--debug is deprecated. Use '--log-level=debug' instead."]),
     ],
 )
-def test_an_old_name_causes_the_same_warning_in_all_sources(
-    tmp_path: Path, name: str, value: str, warnings: list[str]
-) -> None:
+def test_an_old_name_causes_the_same_warning_in_all_sources(tmp_path, name, value, warnings):
     (tmp_path / "etcd.yml").write_text(f"{name}: {value}\n")
     for found in (
         gather(f"--{name}={value}"),

@@ -88,9 +88,7 @@ def test_new_certificate_files_serve_the_next_handshake(authority: Authority) ->
     assert before != dialled.getpeercert(True)
 
 
-def test_a_half_written_rotation_keeps_the_last_good_certificate(
-    authority: Authority, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_half_written_rotation_keeps_the_last_good_certificate(authority, caplog):
     caplog.set_level(logging.INFO, "quorate")
     files = server_files(authority, client_cert_auth=False, trusted_ca_file="")
     context = contexts.server_context(files)
@@ -161,9 +159,7 @@ def peer_files(authority: Authority, **settings: Any) -> policy.TlsFiles:
         ({"peer_skip_client_san_verification": True}, ("10.9.8.7",), "x", True),
     ],
 )
-def test_members_are_accepted_by_name_or_address(
-    authority: Authority, settings: dict[str, object], hosts: tuple[str, ...], common_name: str, let_in: bool
-) -> None:
+def test_members_are_accepted_by_name_or_address(authority, settings, hosts, common_name, let_in):
     files = peer_files(authority, **settings)
     cert, key, _ = authority.files("dialling", Subject(common_name, hosts), Purpose.PEER)
     served, _ = shake(contexts.server_context(files), authority.dialler(cert, key))
@@ -208,9 +204,7 @@ def test_an_expired_certificate_of_auto_tls_is_replaced(tmp_path: Path) -> None:
     assert certificates.is_usable(*paths)
 
 
-def test_a_member_dials_with_its_client_certificate_and_verifies_the_other(
-    authority: Authority, tmp_path: Path
-) -> None:
+def test_a_member_dials_with_its_client_certificate_and_verifies_the_other(authority, tmp_path):
     files = peer_files(authority)
     served, _ = shake(contexts.server_context(files), contexts.DialContexts(files).context())
     assert served.getpeercert()
@@ -351,9 +345,7 @@ def serving(authority: Authority, name: str) -> ssl.SSLContext:
     return contexts.server_context(files)
 
 
-def test_members_from_dns_need_a_certificate_for_the_domain(
-    authority: Authority, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_members_from_dns_need_a_certificate_for_the_domain(authority, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.ca_file))
     shake(serving(authority, DOMAIN), dialling(authority), "localhost")
     with pytest.raises(ssl.SSLCertVerificationError, match=f"not valid for '{DOMAIN}'"):

@@ -252,9 +252,7 @@ def test_a_truncated_revocation_list_rejects_all_clients(tmp_path: Path) -> None
         ("m0.prod.invalid", "m1.prod.invalid", False),
     ],
 )
-def test_a_wildcard_in_a_members_certificate_covers_several_labels(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pattern: str, found: str, let_in: bool
-) -> None:
+def test_a_wildcard_in_a_members_certificate_covers_several_labels(tmp_path, monkeypatch, pattern, found, let_in):
     monkeypatch.setattr(policy.socket, "gethostbyaddr", lambda _: (found, [], []))
     pair = Pair(tmp_path, ROOT)
     files = pair.member((SERVER,))

@@ -43,9 +43,7 @@ def test_an_answer_is_kept_for_a_moment() -> None:
         (("c", "e"), ("a", "d"), False),
     ],
 )
-def test_a_write_removes_the_answers_that_it_changes(
-    read: tuple[str, ...], written: tuple[str, ...], is_left: bool
-) -> None:
+def test_a_write_removes_the_answers_that_it_changes(read, written, is_left):
     kept = filled(*read)
     kept.invalidate(interval(*written))
     assert is_left == (kept.get("question", 10.0) is not None)

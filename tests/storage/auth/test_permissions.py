@@ -26,9 +26,7 @@ def members(key: bytes, range_end: bytes) -> set[bytes]:
 
 
 @given(st.lists(st.tuples(short, range_ends), max_size=6), short, range_ends)
-def test_a_set_covers_what_its_grants_together_contain(
-    grants: list[tuple[bytes, bytes]], key: bytes, range_end: bytes
-) -> None:
+def test_a_set_covers_what_its_grants_together_contain(grants, key, range_end):
     inside = {k for begin, end in grants if not (end not in (b"", b"\0") and end <= begin) for k in members(begin, end)}
     covered = IntervalSet(grants).covers(key, range_end)
     if covered:

@@ -10,7 +10,6 @@ from quorate.proto import auth_pb2, rpc_pb2
 from quorate.storage.auth.access import Access
 from quorate.storage.auth.store import AuthStore, Change
 from quorate.wire import errors
-from quorate.wire.errors import EtcdError
 from quorate.wire.identity import Caller, Credentials, TokenGrant
 from quorate.wire.messages import Op
 from tests.refusals import fails
@@ -192,9 +191,7 @@ def test_root_cannot_remove_its_own_rights_while_auth_is_on(store: AuthStore) ->
         (Op.ROLE_REVOKE_PERMISSION, rpc_pb2.AuthRoleRevokePermissionRequest(role="x"), errors.ROLE_NOT_FOUND),
     ],
 )
-def test_a_wrong_request_fails_with_its_error_and_changes_nothing(
-    store: AuthStore, op: Op, request_: Message, error: EtcdError
-) -> None:
+def test_a_wrong_request_fails_with_its_error_and_changes_nothing(store, op, request_, error):
     revision = store.revision
     store.changes.clear()
     fails(error, lambda: apply(store, op, request_, at(store, "root")))
@@ -309,9 +306,7 @@ class TestRequests:
         )
 
     @pytest.mark.parametrize("write_only", [rpc_pb2.PutRequest(key=b"w"), rpc_pb2.PutRequest(key=b"w", prev_kv=True)])
-    def test_returning_the_previous_pair_also_reads(
-        self, store: AuthStore, access: Access, write_only: rpc_pb2.PutRequest
-    ) -> None:
+    def test_returning_the_previous_pair_also_reads(self, store, access, write_only):
         root = at(store, "root")
         apply(store, Op.ROLE_ADD, rpc_pb2.AuthRoleAddRequest(name="w"), root)
         grant(store, "w", auth_pb2.Permission.WRITE, b"w", by=at(store, "root"))
@@ -335,9 +330,7 @@ class TestRequests:
             rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(compare=[rpc_pb2.Compare(key=b"z")])),
         ],
     )
-    def test_every_operation_and_compare_is_checked_at_every_depth(
-        self, store: AuthStore, access: Access, branch: str, depth: int, operation: rpc_pb2.RequestOp
-    ) -> None:
+    def test_every_operation_and_compare_is_checked_at_every_depth(self, store, access, branch, depth, operation):
         for _ in range(depth):
             operation = rpc_pb2.RequestOp(request_txn=in_branch(branch, operation))
         allowed = rpc_pb2.RequestOp(request_put=self.inside)

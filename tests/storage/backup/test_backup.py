@@ -24,9 +24,7 @@ EDGES = [(1 << 7 * count) + step for count in range(1, 5) for step in (-1, 0)]  
 
 
 @pytest.mark.parametrize("wal_bytes_max", [sender.WAL_BYTES_MAX, 0], ids=["read as it is sent", "read ahead"])
-def test_a_backup_is_of_the_moment_it_began(
-    member: Member, listener: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wal_bytes_max: int
-) -> None:
+def test_a_backup_is_of_the_moment_it_began(member, listener, tmp_path, monkeypatch, wal_bytes_max):
     monkeypatch.setenv(sender.WAL_VARIABLE, str(wal_bytes_max))
     sender.begin(member.path, listener.getsockname(), b"", pytest.fail)
     stream, _ = listener.accept()

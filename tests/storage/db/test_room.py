@@ -28,9 +28,7 @@ def on_disk_full(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
 
 @pytest.mark.parametrize("number", [errno.EDQUOT, errno.ENOSPC])
 @pytest.mark.parametrize("call", ["write", "sync"])
-def test_an_error_of_a_full_disk_keeps_all_rows_pending(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, call: str
-) -> None:
+def test_an_error_of_a_full_disk_keeps_all_rows_pending(tmp_path, monkeypatch, number, call):
     """SQLite reports "disk I/O error" for an exhausted quota."""
     is_full = False
     with failing(lambda _path, asked: Failure(IO_ERRORS[call]) if is_full and asked == call else None):

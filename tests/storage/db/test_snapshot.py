@@ -50,9 +50,7 @@ def test_an_installed_snapshot_restores_the_state(member: Member, tmp_path: Path
     other.close()
 
 
-def test_a_snapshot_is_synced_before_it_replaces_the_database(
-    member: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_snapshot_is_synced_before_it_replaces_the_database(member, tmp_path, monkeypatch):
     image = snapshot.create(member.state.database)
     database = tmp_path / "other" / "db"
     database.parent.mkdir()
@@ -101,9 +99,7 @@ def test_a_snapshot_that_is_not_a_database_is_rejected(member: Member) -> None:
     assert not image.path.exists()
 
 
-def test_a_snapshot_can_be_taken_while_a_read_blocks_checkpoints(
-    member: Member, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_snapshot_can_be_taken_while_a_read_blocks_checkpoints(member, monkeypatch):
     monkeypatch.setattr(snapshot, "STILL_PAUSE_S", 0.0)
     reader = schema.open_reader(member.path)
     reader.execute("BEGIN")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -47,9 +47,7 @@ def by_vacuum(member: Member) -> None:
 
 @pytest.mark.parametrize("write", [by_commit, by_vacuum])
 @pytest.mark.parametrize("is_copy", [True, False], ids=["a copy's", "the loop's"])
-def test_nothing_is_written_to_the_wal_during_a_checkpoint(
-    member: Member, monkeypatch: pytest.MonkeyPatch, write: Callable[[Member], None], is_copy: bool
-) -> None:
+def test_nothing_is_written_to_the_wal_during_a_checkpoint(member, monkeypatch, write, is_copy):
     database = member.state.database
     wal = Path(f"{member.path}-wal")
 
@@ -118,9 +116,7 @@ def test_a_checkpoint_beyond_the_wal_is_damage(tmp_path: Path, monkeypatch: pyte
         ((3, 52, 0), False),
     ],
 )
-def test_an_affected_version_of_sqlite_is_named_with_the_remedy(
-    version: tuple[int, int, int], is_affected: bool
-) -> None:
+def test_an_affected_version_of_sqlite_is_named_with_the_remedy(version, is_affected):
     warning = schema.reset_bug_warning(version)
     assert is_affected == bool(warning)
     assert not is_affected or ("3.51.3" in warning and ".".join(map(str, version)) in warning)

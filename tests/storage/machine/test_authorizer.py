@@ -9,7 +9,6 @@ import pytest
 
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
-from quorate.wire.errors import EtcdError
 from quorate.wire.identity import NODE, UNCHECKED, Caller, Need, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, pack_command
 from quorate.wire.requests import plain_put_end, plain_range_key
@@ -151,9 +150,7 @@ def test_the_node_itself_may_read_its_state_but_propose_nothing(member: Guarded)
         ("", Need.USER, errors.USER_EMPTY),
     ],
 )
-def test_permissions_for_calls_of_other_processes(
-    member: Guarded, name: str, need: Need, error: EtcdError | None
-) -> None:
+def test_permissions_for_calls_of_other_processes(member, name, need, error):
     def ask() -> object:
         return member.question(member.identity(name), Op.PERMISSION, bytes((need,)))
 

@@ -21,8 +21,7 @@ from tests.storage.member import Member
 
 
 def grant(member: Member, lease_id: int, ttl: int) -> rpc_pb2.LeaseGrantResponse:
-    response: rpc_pb2.LeaseGrantResponse = member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=ttl))
-    return response
+    return member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=ttl))
 
 
 def revoke(member: Member, lease_id: int) -> None:
@@ -30,17 +29,11 @@ def revoke(member: Member, lease_id: int) -> None:
 
 
 def keep_alive(member: Member, lease_id: int) -> rpc_pb2.LeaseKeepAliveResponse:
-    response: rpc_pb2.LeaseKeepAliveResponse = member.apply(
-        Op.LEASE_KEEP_ALIVE, rpc_pb2.LeaseKeepAliveRequest(ID=lease_id)
-    )
-    return response
+    return member.apply(Op.LEASE_KEEP_ALIVE, rpc_pb2.LeaseKeepAliveRequest(ID=lease_id))
 
 
 def time_to_live(member: Member, lease_id: int, keys: bool = False) -> rpc_pb2.LeaseTimeToLiveResponse:
-    response: rpc_pb2.LeaseTimeToLiveResponse = member.ask(
-        Op.LEASE_TIME_TO_LIVE, rpc_pb2.LeaseTimeToLiveRequest(ID=lease_id, keys=keys)
-    )
-    return response
+    return member.ask(Op.LEASE_TIME_TO_LIVE, rpc_pb2.LeaseTimeToLiveRequest(ID=lease_id, keys=keys))
 
 
 def packed(*lease_ids: int) -> bytes:

@@ -72,9 +72,7 @@ def test_a_key_of_any_size_is_the_key_of_its_event(member: Member, key_bytes: in
     assert key[:key_bytes] == told
 
 
-def test_a_slice_of_history_reads_only_the_rows_that_it_returns(
-    member: Member, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_slice_of_history_reads_only_the_rows_that_it_returns(member, monkeypatch):
     """etcd #22264: etcd read all missing revisions, sent a thousand of them, and repeated this for each slice."""
     drawn = 0
 

@@ -65,8 +65,7 @@ class Etcd:
             request_serializer=lambda message: message.SerializeToString(),
             response_deserializer=rpc_pb2.HashKVResponse.FromString,
         )
-        response: rpc_pb2.HashKVResponse = call(rpc_pb2.HashKVRequest(revision=revision), timeout=5)
-        return response
+        return call(rpc_pb2.HashKVRequest(revision=revision), timeout=5)
 
     def close(self) -> None:
         self._channel.close()

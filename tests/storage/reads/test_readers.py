@@ -107,9 +107,7 @@ class LongList(Scan):
 
 
 @pytest.mark.parametrize(("walks", "running"), [([], 1), ([(0, b"changed")], 2)])
-def test_lists_read_one_stretch_at_a_time_unless_one_may_take_long(
-    readers: Readers, long: Long, walks: list[tuple[int, bytes]], running: int
-) -> None:
+def test_lists_read_one_stretch_at_a_time_unless_one_may_take_long(readers, long, walks, running):
     readers.submit(lambda _: None, LongList(long, walks))
     readers.submit(lambda _: None, LongList(long, []))
     while readers.wants_turn:

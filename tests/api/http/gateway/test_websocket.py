@@ -114,9 +114,7 @@ async def test_other_paths_and_hosts_are_refused(calls: FakeCalls) -> None:
         ),
     ],
 )
-async def test_a_token_is_passed_as_with_etcd(
-    calls: FakeCalls, scope: dict[str, Any], subprotocol: str | None, authorization: str | None
-) -> None:
+async def test_a_token_is_passed_as_with_etcd(calls, scope, subprotocol, authorization):
     socket = Socket(calls, "/v3/watch", **scope)
     assert await socket.next() == {"type": "websocket.accept", "subprotocol": subprotocol}
     socket.send('{"progress_request":{}}')

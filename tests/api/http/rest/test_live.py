@@ -29,13 +29,11 @@ class Rest:
     def get(self, path: str, **params: Any) -> dict[str, Any]:
         answer = self.client.get(path, params=params)
         assert answer.status_code == 200, answer.text
-        found: dict[str, Any] = answer.json()
-        return found
+        return answer.json()
 
     def put(self, key: str, value: str) -> int:
         answer = self.client.put(f"/keys/{key}", content=value)
-        revision: int = answer.json()["mod_revision"]
-        return revision
+        return answer.json()["mod_revision"]
 
 
 @pytest.fixture(scope="module")

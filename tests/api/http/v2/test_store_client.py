@@ -54,9 +54,7 @@ def store(ring: RecordingRing) -> calls.V2Store:
     ("method", "lane"),
     [(Method.GET, "local"), (Method.QGET, "reads"), *((each, "writes") for each in (Method.PUT, Method.DELETE))],
 )
-async def test_only_changes_go_through_the_log(
-    ring: RecordingRing, store: calls.V2Store, method: Method, lane: str
-) -> None:
+async def test_only_changes_go_through_the_log(ring, store, method, lane):
     asking = asyncio.ensure_future(store.do(Request(method, b"/1/a")))
     await until(lambda: ring.asked)
     assert lane == ring.asked[0][0]
@@ -64,9 +62,7 @@ async def test_only_changes_go_through_the_log(
     assert await within(asking) == SET
 
 
-async def test_a_request_that_is_not_carried_out_fails_with_the_reason(
-    ring: RecordingRing, store: calls.V2Store
-) -> None:
+async def test_a_request_that_is_not_carried_out_fails_with_the_reason(ring, store):
     with pytest.raises(V2Error, match="request is too large") as refused:
         await store.do(Request(Method.PUT, b"/1/a", bytes(1000)))
     assert refused.value.code == Ecode.RAFT_INTERNAL
@@ -86,9 +82,7 @@ async def test_a_wait_goes_on_behind_what_storage_has_seen(ring: RecordingRing, 
     assert await within(waiting) == SET
 
 
-async def test_clients_that_left_count_until_storage_forgets_them(
-    ring: RecordingRing, store: calls.V2Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_clients_that_left_count_until_storage_forgets_them(ring, store, monkeypatch):
     monkeypatch.setattr(calls, "WAITS_MAX", 2)
 
     wait = Wait(b"/1/a", False, 4, 3)
