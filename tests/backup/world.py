@@ -1,7 +1,5 @@
 """Members without processes, their shippers on one fake clock, and restores from their common target."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """The faults of stored data change exactly the bytes that they name."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

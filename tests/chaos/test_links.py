@@ -1,7 +1,5 @@
 """The proxies between members: delays, cuts and resets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress

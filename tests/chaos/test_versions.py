@@ -1,7 +1,5 @@
 """The plan of an upgrade under faults."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The rules of permissions: correct answers pass, and each violation is found."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.checking.rights import Grant, Visit, check_rights

@@ -1,7 +1,5 @@
 """One member in the loop of a test, without peers."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A cluster of real consensus processes with fake neighbours."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """A program that `test_killed` kills: STEP DIRECTORY STATE. It imports little, because it runs many times."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """kill -9 at each file change of a first start or of an arriving snapshot: the next start succeeds."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Three real consensus processes over loopback, each with a fake storage and a fake api in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import signal

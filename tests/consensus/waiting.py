@@ -1,7 +1,5 @@
 """Chunks of a worker and the answers to them, without a socket."""
 
-from __future__ import annotations
-
 from typing import cast
 
 from quorate.wire.messages import CHUNK, REFUSE, Kind, Op, Origin, pack_chunk, pack_command

@@ -5,8 +5,6 @@ of the directory. A power cut keeps any part of all other changes: of data, any 
 prefix, because file systems keep their order.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -1,7 +1,5 @@
 """The number of disk images and their seed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

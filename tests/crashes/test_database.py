@@ -7,8 +7,6 @@ frames. The images are derived from the files before and after each step. From e
 state.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

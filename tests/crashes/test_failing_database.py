@@ -4,8 +4,6 @@ After EIO, storage ends; after ENOSPC, it waits. In both cases, the log leads fr
 state, and nothing that was reported as durable is lost.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -5,8 +5,6 @@ log. `tests/cluster/disks/test_healing.py` shows this with real members. `make b
 sample here.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

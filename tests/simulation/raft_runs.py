@@ -1,7 +1,5 @@
 """Runs of the simulated Raft cluster."""
 
-from __future__ import annotations
-
 import random
 
 from harness.simulation.raft_cluster import FAULT_KINDS, TICK, Faults, SimCluster

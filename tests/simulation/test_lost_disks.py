@@ -1,7 +1,5 @@
 """Seeded runs in which members lose their disks. `QUORATE_SEED=n` replays one seed, `QUORATE_SEEDS=n` runs more."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.lost_disks import ForgettingCluster, run_seed

@@ -1,7 +1,5 @@
 """Members of version 0.1.0 and of this one in a simulated cluster: new features wait until all members know them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 `QUORATE_SEED=n` replays one seed, `QUORATE_SEEDS=n` runs more.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.raft_runs import run_seed

@@ -1,7 +1,5 @@
 """A member with users and roles."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A member without its ring. Commands go straight to the applier, and a log of them survives restarts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

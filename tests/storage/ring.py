@@ -1,7 +1,5 @@
 """The loop of storage over real sockets, with fake neighbours."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

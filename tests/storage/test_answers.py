@@ -1,7 +1,5 @@
 """Large answers: in parts, between small ones, and to several workers of which one does not read."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

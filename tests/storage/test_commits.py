@@ -1,7 +1,5 @@
 """The times at which rows are written, and the effects of a full disk, in the loop with its neighbours."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

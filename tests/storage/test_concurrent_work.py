@@ -1,7 +1,5 @@
 """Snapshots, defragmentation and long reads of history, while storage does other work."""
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from contextlib import closing

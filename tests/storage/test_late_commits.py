@@ -1,7 +1,5 @@
 """A few changes wait for their commit. Nothing that needs them in the file may notice that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from math import inf

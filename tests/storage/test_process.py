@@ -1,7 +1,5 @@
 """The real process: started as the supervisor starts it, killed at any moment, and fed from a log as by consensus."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

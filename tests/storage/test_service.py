@@ -1,7 +1,5 @@
 """The loop of the storage process over real sockets, with fake neighbours."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 

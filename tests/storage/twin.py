@@ -1,7 +1,5 @@
 """A simple twin of the store: a separate dictionary of pairs for every revision."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.proto import kv_pb2, rpc_pb2

@@ -1,7 +1,5 @@
 """Temporary nodes for tests, and the fixtures that pytest finds by itself."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Watchers that lag and read history in slices."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -2,8 +2,6 @@
 history.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

@@ -1,7 +1,5 @@
 """The watchers of a key: the ranges that contain it, and the fans of groups behind each range."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

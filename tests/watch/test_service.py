@@ -1,7 +1,5 @@
 """The watch process over real sockets, between a fake storage and a fake api worker."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from functools import partial

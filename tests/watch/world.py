@@ -19,12 +19,7 @@ from quorate.watch.broadcaster import Hub
 from quorate.watch.groups import Worker
 from quorate.watch.service import perform
 from quorate.wire.messages import EVENT, EVENTS, record_id
-from quorate.wire.watching import (
-    WATCH_NEEDS,
-    HistoryRead,
-    pack_history,
-    pack_history_compacted,
-)
+from quorate.wire.watching import WATCH_NEEDS, HistoryRead, pack_history, pack_history_compacted
 
 REQUEST_BYTES_MAX = 1_572_864
 

@@ -1,7 +1,5 @@
 """Two endpoints whose turns a test runs."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

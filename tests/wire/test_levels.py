@@ -1,7 +1,5 @@
 """When a cluster may use new features, and what an operator reads otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

@@ -6,14 +6,7 @@ import pytest
 
 from harness import seeds
 from quorate.api.v3rpc.kv import is_serializable
-from quorate.proto.rpc_pb2 import (
-    Compare,
-    DeleteRangeRequest,
-    PutRequest,
-    RangeRequest,
-    RequestOp,
-    TxnRequest,
-)
+from quorate.proto.rpc_pb2 import Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
 from quorate.wire.requests import (

@@ -1,7 +1,5 @@
 """Renewals: those of one turn of the loop form one command, and each stream gets its own answers in order."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from struct import pack, unpack

@@ -1,7 +1,5 @@
 """The rules of the Watch stream, one by one (etcd 3.6)."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.api.v3rpc import watch_stream

@@ -1,7 +1,5 @@
 """The library's own HTTP/2 and gRPC against grpcio's server."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterator

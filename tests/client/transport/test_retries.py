@@ -1,7 +1,5 @@
 """Retries after a lost answer: only calls that cannot take effect twice are repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Members are added, promoted, moved and removed, and use TLS. With real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

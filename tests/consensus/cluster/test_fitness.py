@@ -1,7 +1,5 @@
 """When a member reports that another one should lead."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

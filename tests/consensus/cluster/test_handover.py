@@ -1,7 +1,5 @@
 """The successor of a leader that is not fit to lead, and the intervals between attempts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

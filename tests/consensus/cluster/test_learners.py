@@ -1,7 +1,5 @@
 """Learners in the membership: known after each restart, kept as learners, and removed when a member continues alone."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A log that lost acknowledged entries stays marked until its member has a new id, or the operator accepts the loss."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

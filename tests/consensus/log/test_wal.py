@@ -1,7 +1,5 @@
 """The log on a real file system: restarts, crashes, overwritten tails, dropped segments, full and failing disks."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The log's bytes: all written data can be read back, and all damage is detected."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 

@@ -1,7 +1,5 @@
 """Logs on disk with numbered entries."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from quorate.consensus.log.wal import Wal

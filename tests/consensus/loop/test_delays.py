@@ -3,8 +3,6 @@
 Which followers are asked to confirm a round of reads.
 """
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """One member between a fake api worker and a fake storage."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from pathlib import Path

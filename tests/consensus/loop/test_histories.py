@@ -1,7 +1,5 @@
 """A database is continued only by the log that it belongs to."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An entry that no member could apply is rejected before it reaches the log. It would end all members at each start."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.loop import intake

@@ -1,7 +1,5 @@
 """Commands before they reach the log: kept in order, limited in size, and rejected if no leader accepts them."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Pending reads: confirmed by the quorum, sent to storage behind the entries that they must see, rejected in time."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.loop.reads import Reads

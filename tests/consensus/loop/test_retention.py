@@ -1,7 +1,5 @@
 """When entries of the log are dropped, and when they are kept for members that lag."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

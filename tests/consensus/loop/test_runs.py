@@ -2,8 +2,6 @@
 again.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import time
@@ -21,10 +19,7 @@ from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, grown
 from quorate.consensus.loop import retention as retention_of
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.members.membership import Member, pack_newcomer
-from quorate.consensus.peers.frames import (
-    Call,
-    CallReply,
-)
+from quorate.consensus.peers.frames import Call, CallReply
 from quorate.consensus.raft.messages import (
     NOBODY,
     ConfChange,

@@ -1,7 +1,5 @@
 """Snapshots for other members: their lifetime, the log behind them, and their reception."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -22,13 +20,7 @@ from quorate.consensus.loop.replica import Replica, Times
 from quorate.consensus.loop.snapshots import PIN_PATIENCE_S, RETRY_S, SNAPSHOT_LIFETIME_S, Pin, SnapshotSender
 from quorate.consensus.members.membership import KnownMembers, Member, Membership, pack_newcomer
 from quorate.consensus.peers import snapshot_transfer
-from quorate.consensus.peers.frames import (
-    PeerMessage,
-    SnapshotAck,
-    SnapshotChunk,
-    SnapshotEnd,
-    SnapshotMeta,
-)
+from quorate.consensus.peers.frames import PeerMessage, SnapshotAck, SnapshotChunk, SnapshotEnd, SnapshotMeta
 from quorate.consensus.peers.handshake import SNAPSHOT, Hello
 from quorate.consensus.peers.snapshot_transfer import (
     Described,
@@ -37,11 +29,7 @@ from quorate.consensus.peers.snapshot_transfer import (
     delete_received,
     received_path,
 )
-from quorate.consensus.raft.messages import (
-    ConfChange,
-    ConfChangeKind,
-    ConfState,
-)
+from quorate.consensus.raft.messages import ConfChange, ConfChangeKind, ConfState
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.consensus.raft.progress import Progress
 from tests.consensus.local_member import member

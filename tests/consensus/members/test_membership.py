@@ -1,7 +1,5 @@
 """Ids as etcd computes them, changes of members by log entries, and the files that store the membership."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The bytes between nodes: every message can be decoded, however the stream is cut, and damage is always detected."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import pairwise
 

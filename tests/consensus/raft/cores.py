@@ -1,7 +1,5 @@
 """Single cores in a known state whose disk completes writes at once, for tests of one rule at a time."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

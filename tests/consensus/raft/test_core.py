@@ -2,8 +2,6 @@
 that a leader rejects, and the log below the cache.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

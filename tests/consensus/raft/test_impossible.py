@@ -1,7 +1,5 @@
 """Messages that no correct member sends are rejected by name. They change nothing but the term."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.raft.core import RaftCore

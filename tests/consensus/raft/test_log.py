@@ -1,7 +1,5 @@
 """The cached log compared with a plain list, and the entries that a completed disk write makes durable."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """A log that lost acknowledged entries: the leader's next heartbeat reveals the loss."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

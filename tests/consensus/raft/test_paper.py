@@ -1,7 +1,5 @@
 """Rules of the Raft paper (and Ongaro's thesis), each test with its section."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.raft.messages import (
@@ -22,15 +20,7 @@ from quorate.consensus.raft.messages import (
     Vote,
     VoteResp,
 )
-from tests.consensus.raft.cores import (
-    THREE,
-    entries_of,
-    make_core,
-    make_leader,
-    messages_of,
-    reply,
-    settle,
-)
+from tests.consensus.raft.cores import THREE, entries_of, make_core, make_leader, messages_of, reply, settle
 
 
 def test_5_1_a_higher_term_turns_any_role_into_a_follower() -> None:

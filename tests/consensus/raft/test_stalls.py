@@ -1,7 +1,5 @@
 """Nothing waits for ever: lost Appends of any size, lost read requests, and rounds whose voters were removed."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.consensus.raft.core import RaftCore

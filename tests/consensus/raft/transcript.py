@@ -20,8 +20,6 @@ comments. Commands (members are numbers):
     unreachable I J | log I | status I | progress I
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When a lost database counts as rebuilt, from the log or from a snapshot."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from pathlib import Path
 

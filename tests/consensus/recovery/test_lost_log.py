@@ -1,7 +1,5 @@
 """A member that lost its log: which members it asks for a new id, and when it gets its vote back."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from pathlib import Path
 from types import SimpleNamespace

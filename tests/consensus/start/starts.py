@@ -1,7 +1,5 @@
 """Starts of a member on a data directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from quorate.consensus.start import bootstrap

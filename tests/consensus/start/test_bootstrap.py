@@ -1,7 +1,5 @@
 """The first start of a member: errors with etcd's texts, and the settings that a restart ignores."""
 
-from __future__ import annotations
-
 import errno
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A member that lost all other members for good."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

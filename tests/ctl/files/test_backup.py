@@ -1,7 +1,5 @@
 """`quorateutl` on backups: of our own members, of a real etcd, and on invalid files."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import random

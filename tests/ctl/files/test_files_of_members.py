@@ -1,7 +1,5 @@
 """Files from a data directory instead of a backup: the WAL beside them is read, and mismatched files are refused."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

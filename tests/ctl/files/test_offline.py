@@ -1,7 +1,5 @@
 """`quorateutl defrag` and `migrate` on the data of stopped nodes, of running nodes, and on foreign files."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Files in quarantine are kept until a healthy state has replaced them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -4,13 +4,7 @@
 import pytest
 
 from quorate.node.settings import flags, usage
-from quorate.node.settings.flags import (
-    FLAGS,
-    UsageError,
-    parse_arguments,
-    read_urls,
-    shown_arguments,
-)
+from quorate.node.settings.flags import FLAGS, UsageError, parse_arguments, read_urls, shown_arguments
 from quorate.node.settings.go_values import duration_ms, duration_text
 
 ETCD_FLAGS = [

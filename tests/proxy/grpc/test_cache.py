@@ -1,7 +1,5 @@
 """Answers to serializable reads: how long they are kept, and which writes remove them."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.proto import rpc_pb2 as rpc

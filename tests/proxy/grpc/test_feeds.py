@@ -1,7 +1,5 @@
 """Equal watchers behind one watcher at a member: each event once, in order, none from before a watcher's start."""
 
-from __future__ import annotations
-
 import random
 
 from harness import seeds

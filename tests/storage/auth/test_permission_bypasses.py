@@ -1,7 +1,5 @@
 """Ways around permissions from etcd's security advisories, each as a request of a user without the permission."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any

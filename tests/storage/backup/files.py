@@ -1,7 +1,5 @@
 """Backups as files, and as they arrive on a socket."""
 
-from __future__ import annotations
-
 import random
 import socket
 from hashlib import sha256

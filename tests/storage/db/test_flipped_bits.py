@@ -1,7 +1,5 @@
 """A flipped bit inside a stored value: a read reports it, and no client gets the value."""
 
-from __future__ import annotations
-
 import resource
 import sqlite3
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Database files made by somebody else: SQL inside them is never executed, and their content is checked."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Databases in directories of any name: characters that are special in a URI or a pattern are ordinary here."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

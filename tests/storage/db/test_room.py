@@ -1,7 +1,5 @@
 """A full disk or an exhausted quota, in all the ways SQLite reports it, and a WAL that shrinks again."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

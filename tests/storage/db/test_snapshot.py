@@ -1,7 +1,5 @@
 """Snapshots: made while the store continues, checked, and installed in place of another database."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ SQLite before 3.51.3 loses committed pages if something is written to the WAL wh
 too short to be met in a test, so the test demands more: nothing is ever written to the WAL during a checkpoint.
 """
 
-from __future__ import annotations
-
 import random
 import sqlite3
 import threading

@@ -3,8 +3,6 @@
 Defragmentation returns free pages in slices of the configured size.
 """
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 

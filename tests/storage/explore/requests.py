@@ -1,7 +1,5 @@
 """Requests to the explorer of a member."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from quorate.proto import auth_pb2, rpc_pb2

@@ -1,7 +1,5 @@
 """Trees, searches, histories and sums, each compared with a simple twin, also for callers who may read only a part."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Commands that the twin does not cover: alarms, quota, auth, maintenance, headers and malformed requests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

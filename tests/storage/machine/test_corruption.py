@@ -1,7 +1,5 @@
 """The members that a check finds corrupt, and the times of the checks."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.storage.machine.corruption import REPORT, SETTLE_S, Corruption, corrupt_members

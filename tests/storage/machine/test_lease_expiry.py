@@ -1,7 +1,5 @@
 """A lease ends only by a revoke, or by a leader that a quorum has confirmed."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.node import logs

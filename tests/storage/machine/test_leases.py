@@ -1,7 +1,5 @@
 """Leases: the lessor on a simulated clock, and its commands through the log."""
 
-from __future__ import annotations
-
 from struct import pack, unpack
 
 import pytest

@@ -1,7 +1,5 @@
 """The times and revisions of automatic compactions, on a simulated clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from quorate.storage.mvcc.auto_compaction import Periodic, Policy, Revisions, policy

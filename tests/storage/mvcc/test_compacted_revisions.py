@@ -1,7 +1,5 @@
 """Compaction never moves the revision back, and transactions that read compacted revisions change nothing."""
 
-from __future__ import annotations
-
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
 from quorate.wire.messages import Op

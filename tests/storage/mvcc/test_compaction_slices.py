@@ -1,7 +1,5 @@
 """A compaction of many records leaves time for other work and reads each page once."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterator

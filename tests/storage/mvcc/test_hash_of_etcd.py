@@ -1,7 +1,5 @@
 """HashKV compared with a real etcd that has the same history; skipped if no etcd is installed."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """Lists without values come from the index and agree with the full list for each key."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

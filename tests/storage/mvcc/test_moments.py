@@ -1,7 +1,5 @@
 """Who changed what, when and why: rows that all members make alike, compared with a simple twin."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The store compared with its simple twin: random commands, questions, slices of compaction, commits and crashes."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from pathlib import Path

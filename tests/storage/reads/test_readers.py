@@ -1,7 +1,5 @@
 """Reads on threads: long reads do not delay short ones."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Members with the tables of the v2 API."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from quorate.storage.db import schema

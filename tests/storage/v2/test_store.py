@@ -1,7 +1,5 @@
 """The store of the v2 API compared with a simple twin, over commits, crashes and restarts."""
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path
