@@ -50,10 +50,6 @@ def test_a_watcher_without_any_events_is_correct() -> None:
     assert [] == list(check_watch(Watching("w", b"k", b"l", 2, []), Log(log(1))))
 
 
-def _events(watching: Watching) -> list[Told]:
-    return [told for told in watching.told if told.events]
-
-
 def lose_an_event(told: list[Told]) -> None:
     number = next(n for n, one in enumerate(told) if len(one.events) > 1)
     told[number] = told[number]._replace(events=told[number].events[1:])

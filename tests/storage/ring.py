@@ -95,6 +95,13 @@ class Ring:
         self.endpoint.close()
         self.state.close()
 
+    def start_storage_again(self) -> None:
+        """Start a stopped storage, and wait until all neighbours have its new hello."""
+        for each in self.neighbours:
+            each.hellos = []
+        self.start_storage()
+        self.until(self.all_have_met)
+
     def start(self, leader: bool = True) -> None:
         self.consensus.channel.send(Kind.START, START.pack(CLUSTER_ID, MEMBER_ID, 1, self.index))
         role = Role(CLUSTER_ID, MEMBER_ID, 5, MEMBER_ID if leader else 33, self.index, leader, False)

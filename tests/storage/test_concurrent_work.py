@@ -42,10 +42,7 @@ def test_a_snapshot_that_arrives_during_a_defragmentation_replaces_the_file(ring
     snapshot.install(arrived, ring.state.database.path)
     with closing(sqlite3.connect(ring.state.database.path)) as connection:
         assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
-    for each in ring.neighbours:
-        each.hellos = []
-    ring.start_storage()
-    ring.until(ring.all_have_met)
+    ring.start_storage_again()
     ring.index = 1
     ring.start()
     ring.api.heard = []

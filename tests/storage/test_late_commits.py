@@ -35,10 +35,7 @@ def index_in_file(ring: Ring) -> int:
 
 def restart(ring: Ring) -> None:
     ring.stop_storage()
-    for each in ring.neighbours:
-        each.hellos = []
-    ring.start_storage()
-    ring.until(ring.all_have_met)
+    ring.start_storage_again()
     ring.start()
 
 

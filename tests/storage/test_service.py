@@ -89,10 +89,7 @@ def test_after_a_restart_local_reads_wait_for_the_replay(ring: Ring) -> None:
     ring.results()
     ring.until(lambda: not ring.state.is_dirty)
     ring.stop_storage()
-    for each in ring.neighbours:
-        each.hellos = []
-    ring.start_storage()
-    ring.until(ring.all_have_met)
+    ring.start_storage_again()
     assert (1, 0) == STORAGE_HELLO.unpack_from(ring.consensus.hellos[0])
     ring.read(get(b"b"), number=1, kind=Kind.LOCAL)
     ring.until(lambda: not ring.api.channel.backlog_bytes)

@@ -1,6 +1,5 @@
 """The table of errors for clients that break a rule of RFC 9113 or gRPC."""
 
-import struct
 from collections.abc import Callable
 
 import pytest
@@ -13,8 +12,6 @@ from quorate.api.http2.sender import POSTPONED_BYTES
 from quorate.api.http2.streams import STREAM_BYTES
 from quorate.proto import frames
 from quorate.proto.frames import frame
-
-UINT = struct.Struct(">I")
 
 CONNECTION_ERRORS: dict[str, tuple[bytes, int]] = {
     "DATA on stream 0": (frame(frames.DATA, 0, 0, b""), frames.PROTOCOL_ERROR),

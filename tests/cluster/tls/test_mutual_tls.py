@@ -28,8 +28,6 @@ from quorate.node.tls.certificates import Issued, Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors
 
-REVOKED = ("revoked", Subject("gone", LOCAL), Purpose.PEER)
-
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
