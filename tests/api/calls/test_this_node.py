@@ -7,7 +7,10 @@ import pytest
 
 from harness.deadlines import until
 from harness.fakes.ring import LEADER
+from quorate.api.calls.identities import Callers
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
+from quorate.api.v3rpc.maintenance import Maintenance
+from quorate.proto.rpc_pb2 import StatusResponse
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.api.worker import Worker, worker
@@ -65,3 +68,13 @@ async def test_the_raft_state_is_the_last_announced_role() -> None:
         door.fake.say_role(replace(LEADER, is_leader=False, leader_id=7))
         await until(lambda: not door.ring.role or not door.ring.role.is_leader)
         assert ("StateFollower", "7") == (member.raft_state()["raftState"], member.raft_state()["lead"])
+
+
+@pytest.mark.parametrize("indexes", [(7, 9), (9, 7)])
+async def test_the_applied_index_is_the_newer_one_whichever_answer_comes_last(indexes: tuple[int, int]) -> None:
+    """The backup relies on it: after a linearizable read, the index covers every earlier write."""
+    async with worker() as door:
+        shares = [StatusResponse(raftAppliedIndex=index).SerializeToString() for index in indexes]
+        merged = Maintenance(door.ring, "3.7.0", Callers(door.ring))._composed(shares)
+        status = StatusResponse.FromString(merged)
+        assert 9 == status.raftAppliedIndex == status.raftIndex

@@ -1,5 +1,8 @@
-"""A member that lost its log: which members it asks for a new id, and when it gets its vote back."""
+"""A member that lost its files. Without its log: which members it asks for a new id, and when it gets its vote back.
+Without its database: when that counts as rebuilt.
+"""
 
+from contextlib import AsyncExitStack
 from http import HTTPStatus
 from pathlib import Path
 from types import SimpleNamespace
@@ -7,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from harness.deadlines import until
+from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown
 from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.members.membership import Member
 from quorate.consensus.members.meta import MetaFiles
@@ -14,10 +19,12 @@ from quorate.consensus.raft.messages import ConfState
 from quorate.consensus.recovery.lost_log import MARK, Hooks, Rejoining, heal
 from quorate.consensus.recovery.replacement import Claim, Grant, refusal
 from quorate.node.settings.config import Config
+from tests.consensus.local_member import local_member
 
 LEARNER = ConfState(voters=(1, 2), learners=(3,))
 JOINT = ConfState(voters=(1, 2, 3), outgoing=(1, 2))
 VOTER = ConfState(voters=(1, 2, 3))
+ENTRIES = 100
 
 
 class Situation:
@@ -111,3 +118,37 @@ def test_an_invalid_answer_names_no_leader() -> None:
     for body in (b"", b"[]", b"{}", b'{"leader": 3}', b"\xff"):
         with pytest.raises(ValueError):
             refusal(FOLLOWER, HTTPStatus.MISDIRECTED_REQUEST, body)
+
+
+async def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -> None:
+    state: list[Applied] = []
+    async with local_member(tmp_path) as made, AsyncExitStack() as stack:
+        api = stack.enter_context(FakeApi(tmp_path))
+        rebuilding = made.rebuilding
+        with FakeStorage(tmp_path, state):
+            await until(lambda: api.channel.opened)
+            for number in range(ENTRIES):
+                api.propose(b"%d" % number)
+            await grown(state, ENTRIES)
+            assert (rebuilding.rebuilt, rebuilding.is_waiting) == (0, False)
+        for times in (1, 2):
+            with FakeStorage(tmp_path, state) as storage:
+                storage.is_anew = True
+                await until(lambda: rebuilding.rebuilt == times)  # noqa: B023 - awaited at once
+                assert len(state) == ENTRIES
+                assert not rebuilding.is_waiting
+
+
+async def test_a_storage_without_its_last_rows_is_not_counted_as_rebuilt(tmp_path: Path) -> None:
+    state: list[Applied] = []
+    async with local_member(tmp_path) as made:
+        rebuilding = made.rebuilding
+        with FakeStorage(tmp_path, state), FakeApi(tmp_path) as api:
+            await until(lambda: api.channel.opened)
+            api.propose(b"a")
+            await grown(state, 1)
+        with FakeStorage(tmp_path, state):
+            await grown(state, 1)
+            await until(lambda: made.driver.stream.has(made.driver.core.commit_index))
+            rebuilding.advance(0.0)
+        assert (rebuilding.rebuilt, rebuilding.is_waiting) == (0, False)
