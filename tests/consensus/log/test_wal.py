@@ -261,7 +261,8 @@ def test_a_torn_last_write_is_cut_off_and_the_log_continues(tmp_path: Path) -> N
         wal = recover(tmp_path)
         assert entries(1, 3) == content(wal)[:3]
         wal.append(entries(wal.last_index + 1, wal.last_index + 1), HardState(1, 9, 0))
-        wal = restarted(wal, tmp_path)
+        crash(wal)
+    wal = recover(tmp_path)
     assert 5 == wal.last_index
     crash(wal)
 
