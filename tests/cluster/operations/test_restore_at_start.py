@@ -192,7 +192,8 @@ def test_an_interrupted_restore_begins_again(tmp_path, left):
 def test_a_left_over_force_is_refused_before_the_restore(tmp_path):
     node = Node(*flags(tmp_path), "--force-new-cluster")
     try:
-        assert (1, True) == (node.start(wait=False).process.wait(60), "drop that flag" in node.log)
+        assert 1 == node.start(wait=False).process.wait(60)
+        assert "drop that flag" in node.log
     finally:
         node.remove()
 
