@@ -1,7 +1,5 @@
 """Members without processes, their shippers on one fake clock, and restores from their common target."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from concurrent.futures import Future
@@ -187,7 +185,7 @@ def content_of(database: Path):
     return revision, compact_revision, hashed, tables, attached, recorded
 
 
-class World:
+class BackupWorld:
     def __init__(self, directory: Path):
         self.directory = directory
         self.place = directory / "target"

@@ -7,8 +7,6 @@ frames. The images are derived from the files before and after each step. From e
 state.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
@@ -52,7 +50,7 @@ def mixed(rng: random.Random, old: bytes, new: bytes, unit: int) -> bytes:
     return b"".join((new if yes else old)[i * unit : (i + 1) * unit] for i, yes in enumerate(chosen))
 
 
-class World:
+class RecordedMember:
     """A running member, and its files between two writes."""
 
     def __init__(self, directory: Path, seed: int) -> None:
@@ -136,8 +134,7 @@ class World:
         main = member.state.store.revision + 1 << MAIN_SHIFT
         compacted = member.state.store.compact_revision
         assert recovered.state.store.revision == member.state.store.revision, f"seed {self.seed}"
-        while recovered.compaction.is_due:
-            recovered.compaction.advance()
+        recovered.finish_compaction()
         recovered.state.commit()
         assert self.whole_hash == hash_kv(self.copy, compacted, main), f"seed {self.seed}, image {self.images}"
         recovered.close()
@@ -152,17 +149,15 @@ def test_after_every_cut_the_log_leads_to_the_same_state() -> None:
     images, seed = 0, SEED * 1_000_000
     while images < IMAGES // SHARE:
         with scratch() as directory:
-            world = World(directory, seed)
-            world.run(IMAGES // SHARE - images)
-            images += world.images
+            recorded = RecordedMember(directory, seed)
+            recorded.run(IMAGES // SHARE - images)
+            images += recorded.images
         seed += 1
     print(f"{images} images from {seed - SEED * 1_000_000} runs")
 
 
 @pytest.mark.parametrize("number", range(8))
-def test_an_image_being_installed_leaves_the_old_or_the_new_database(
-    tmp_path: Path, number: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_image_being_installed_leaves_the_old_or_the_new_database(tmp_path, number, monkeypatch):
     member = Member(tmp_path / "other" / "db")
     for each in range(50):
         member.put(b"new", b"%d" % each)

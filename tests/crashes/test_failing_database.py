@@ -4,8 +4,6 @@ After EIO, storage ends; after ENOSPC, it waits. In both cases, the log leads fr
 state, and nothing that was reported as durable is lost.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil
@@ -120,8 +118,7 @@ def recovered_hash(path: Path, log: list[bytes]) -> int:
     member = Member.__new__(Member)
     member.path, member.quota_bytes, member.term, member.now, member.log = path, None, 3, 1000.0, log
     member.open()
-    while member.compaction.is_due:
-        member.compaction.advance()
+    member.finish_compaction()
     member.state.commit()
     store = member.state.store
     found = hash_kv(path, store.compact_revision, store.revision + 1 << MAIN_SHIFT)

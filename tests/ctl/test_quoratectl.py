@@ -8,11 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 from cryptography.hazmat.primitives import serialization
 
 from harness.tls.authority import Authority
-from quorate.ctl import quoratectl, quorateutl
+from quorate.ctl import quoratectl
 from quorate.ctl.failures import Failure
 from quorate.ctl.importer.users_and_roles import read_passwords
 from quorate.ctl.keys.kv import put_request
@@ -20,6 +19,7 @@ from quorate.ctl.output.go_json import Json
 from quorate.ctl.settings import Settings, credentials
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
+from tests.ctl.offline import assert_refused, utl
 
 NO_PORT = "port of a URL must be at most 65535: http://a:99999"
 
@@ -39,7 +39,8 @@ def run(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, 
 @pytest.mark.parametrize("command", sorted(quoratectl.COMMANDS))
 def test_every_command_has_help(capsys: pytest.CaptureFixture[str], command: str) -> None:
     status, out, _ = run(capsys, command, "--help")
-    assert (status, out.startswith(f"Usage: quoratectl {command}")) == (0, True)
+    assert status == 0
+    assert out.startswith(f"Usage: quoratectl {command}")
 
 
 def test_a_command_may_be_shortened_until_it_is_ambiguous(capsys: pytest.CaptureFixture[str]) -> None:
@@ -51,9 +52,7 @@ def test_a_command_may_be_shortened_until_it_is_ambiguous(capsys: pytest.Capture
 @pytest.mark.parametrize(
     ("word", "meant"), [("ls", "get --prefix --keys-only"), ("delete", "del"), ("mermber", "member"), ("set", "put")]
 )
-def test_a_command_of_etcds_first_api_or_a_misspelled_one_names_the_right_one(
-    capsys: pytest.CaptureFixture[str], word: str, meant: str
-) -> None:
+def test_a_command_of_etcds_first_api_or_a_misspelled_one_names_the_right_one(capsys, word, meant):
     assert run(capsys, word, "a")[2].splitlines()[1] == f"Did you mean 'quoratectl {meant}'?"
 
 
@@ -126,16 +125,12 @@ def test_words_without_effect_are_named(capsys: pytest.CaptureFixture[str]) -> N
         (["watch", "a", "b", "--prefix"], 128, "`range_end` and `--prefix` are mutually exclusive"),
     ],
 )
-def test_errors_have_the_exit_status_of_etcdctl(
-    capsys: pytest.CaptureFixture[str], arguments: list[str], status: int, text: str
-) -> None:
+def test_errors_have_the_exit_status_of_etcdctl(capsys, arguments, status, text):
     ended, out, err = run(capsys, *arguments)
     assert (ended, err.splitlines()[0], out) == (status, f"Error: {text}", "")
 
 
-def test_an_unusable_tls_file_is_named_before_any_connection(
-    capsys: pytest.CaptureFixture[str], tmp_path: Path
-) -> None:
+def test_an_unusable_tls_file_is_named_before_any_connection(capsys, tmp_path):
     authority = Authority(tmp_path, "Good")
     cert, key, issued = authority.files("Own", Subject("own"), Purpose.CLIENT)
     _, other_key, _ = authority.files("Other", Subject("other"), Purpose.CLIENT)
@@ -203,7 +198,8 @@ def test_tls_is_used_if_its_files_or_flags_are_given() -> None:
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish", "powershell"])
 def test_completion_scripts_call_this_program(capsys: pytest.CaptureFixture[str], shell: str) -> None:
     status, out, _ = run(capsys, "completion", shell)
-    assert (status, "_QUORATECTL_COMPLETE" in out) == (0, True)
+    assert status == 0
+    assert "_QUORATECTL_COMPLETE" in out
 
 
 def test_help_loads_no_command_and_no_grpc() -> None:
@@ -259,7 +255,7 @@ def _environment() -> dict[str, str]:
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish", "powershell"])
 def test_the_offline_tool_has_completion_scripts_too(shell: str) -> None:
-    written = CliRunner().invoke(quorateutl.main, ["completion", shell])
+    written = utl("completion", shell)
     assert written.exit_code == 0
     assert "_QUORATEUTL_COMPLETE" in written.stdout
 
@@ -313,7 +309,8 @@ def test_help_explains_each_command_without_the_global_flags(capsys: pytest.Capt
     assert all(f"  {name} " in every for name in quoratectl.COMMANDS)
     status, out, _ = run(capsys, "help", "member", "add")
     assert (status, out) == (0, run(capsys, "member", "add", "--help")[1])
-    assert ("--learner" in out, "--endpoints" in out) == (True, False)
+    assert "--learner" in out
+    assert "--endpoints" not in out
     assert "--endpoints" in run(capsys, "options")[1]
     assert run(capsys, "help", "nosuch")[2].startswith('Error: unknown command "nosuch" for "quoratectl"')
 
@@ -333,11 +330,6 @@ def test_identities_are_in_hexadecimal_for_every_change_of_members(capsysbinary:
     assert promoted == b'{"header":{"cluster_id":"ff"},"members":[{"ID":"fe"}]}'
 
 
-def utl(*words: str) -> tuple[int, str]:
-    ended = CliRunner().invoke(quorateutl.main, list(words))
-    return ended.exit_code, ended.output
-
-
 def test_options_of_the_offline_tool_are_parsed_as_by_pflag(tmp_path: Path) -> None:
     missing = f"Error: open {tmp_path}/none: no such file or directory\n"
     file = f"{tmp_path}/none"
@@ -348,20 +340,20 @@ def test_options_of_the_offline_tool_are_parsed_as_by_pflag(tmp_path: Path) -> N
         ["snapshot", "restore", "--skip-hash-check=true", "--mark-compacted=false", f"--data-dir={tmp_path}/d", file],
         ["--timeout=5s", "snapshot", "status", file],
     ):
-        status, output = utl(*words)
-        assert (status, output.endswith(missing)) == (1, True), (words, output)
-    assert utl("snapshot", "restore", "--skip-hash-check=maybe", file)[0] == 2
-    assert "invalid duration" in utl("--timeout=soon", "snapshot", "status", file)[1]
-    assert utl("help", "snapshot", "restore") == utl("snapshot", "restore", "--help")
+        ended = utl(*words)
+        assert ended.exit_code == 1, words
+        assert ended.output.endswith(missing), words
+    assert utl("snapshot", "restore", "--skip-hash-check=maybe", file).exit_code == 2
+    assert "invalid duration" in utl("--timeout=soon", "snapshot", "status", file).output
+    by_command, by_flag = utl("help", "snapshot", "restore"), utl("snapshot", "restore", "--help")
+    assert (by_command.exit_code, by_command.output) == (by_flag.exit_code, by_flag.output)
 
 
 def test_members_without_a_scheme_are_not_restored(tmp_path: Path) -> None:
     (tmp_path / "backup").write_bytes(b"not looked at")
     for option in ("--initial-cluster=m=127.0.0.1:1", "--initial-advertise-peer-urls=127.0.0.1:1"):
-        status, output = utl(
-            "snapshot", "restore", f"{tmp_path}/backup", "--name=m", f"--data-dir={tmp_path}/m", option
-        )
-        assert (status, "URL scheme must be http, https, unix, or unixs: 127.0.0.1:1" in output) == (128, True)
+        refused = utl("snapshot", "restore", f"{tmp_path}/backup", "--name=m", f"--data-dir={tmp_path}/m", option)
+        assert_refused(refused, "URL scheme must be http, https, unix, or unixs: 127.0.0.1:1", status=128)
     assert not (tmp_path / "m").exists()
 
 

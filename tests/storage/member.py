@@ -1,7 +1,5 @@
 """A member without its ring. Commands go straight to the applier, and a log of them survives restarts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 
@@ -106,25 +104,26 @@ class Member:
         return body if isinstance(body, bytes) else b"".join(body)
 
     def put(self, key: bytes, value: bytes = b"", **options: Any) -> rpc_pb2.PutResponse:
-        response: rpc_pb2.PutResponse = self.apply(Op.PUT, rpc_pb2.PutRequest(key=key, value=value, **options))
-        return response
+        return self.apply(Op.PUT, rpc_pb2.PutRequest(key=key, value=value, **options))
 
     def delete(self, key: bytes, range_end: bytes = b"", **options: Any) -> rpc_pb2.DeleteRangeResponse:
         request = rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end, **options)
-        response: rpc_pb2.DeleteRangeResponse = self.apply(Op.DELETE_RANGE, request)
-        return response
+        return self.apply(Op.DELETE_RANGE, request)
 
     def range(self, key: bytes, range_end: bytes = b"", **options: Any) -> rpc_pb2.RangeResponse:
         request = rpc_pb2.RangeRequest(key=key, range_end=range_end, **options)
-        response: rpc_pb2.RangeResponse = self.ask(Op.RANGE, request)
-        return response
+        return self.ask(Op.RANGE, request)
 
     def compact(self, revision: int, physical: bool = False) -> rpc_pb2.CompactionResponse:
         request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
         response: rpc_pb2.CompactionResponse = self.apply(Op.COMPACT, request)
-        while physical and self.compaction.is_due:
-            self.compaction.advance()
+        if physical:
+            self.finish_compaction()
         return response
+
+    def finish_compaction(self) -> None:
+        while self.compaction.is_due:
+            self.compaction.advance()
 
     def _apply_entry(self, index: int) -> list[bytes]:
         self.state.begin_turn(self.now)

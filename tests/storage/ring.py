@@ -1,7 +1,5 @@
 """The loop of storage over real sockets, with fake neighbours."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -96,6 +94,13 @@ class Ring:
         self.service.close()
         self.endpoint.close()
         self.state.close()
+
+    def start_storage_again(self) -> None:
+        """Start a stopped storage, and wait until all neighbours have its new hello."""
+        for each in self.neighbours:
+            each.hellos = []
+        self.start_storage()
+        self.until(self.all_have_met)
 
     def start(self, leader: bool = True) -> None:
         self.consensus.channel.send(Kind.START, START.pack(CLUSTER_ID, MEMBER_ID, 1, self.index))

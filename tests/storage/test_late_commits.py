@@ -1,7 +1,5 @@
 """A few changes wait for their commit. Nothing that needs them in the file may notice that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from math import inf
@@ -37,10 +35,7 @@ def index_in_file(ring: Ring) -> int:
 
 def restart(ring: Ring) -> None:
     ring.stop_storage()
-    for each in ring.neighbours:
-        each.hellos = []
-    ring.start_storage()
-    ring.until(ring.all_have_met)
+    ring.start_storage_again()
     ring.start()
 
 

@@ -1,7 +1,5 @@
 """The loop of the storage process over real sockets, with fake neighbours."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 
@@ -91,10 +89,7 @@ def test_after_a_restart_local_reads_wait_for_the_replay(ring: Ring) -> None:
     ring.results()
     ring.until(lambda: not ring.state.is_dirty)
     ring.stop_storage()
-    for each in ring.neighbours:
-        each.hellos = []
-    ring.start_storage()
-    ring.until(ring.all_have_met)
+    ring.start_storage_again()
     assert (1, 0) == STORAGE_HELLO.unpack_from(ring.consensus.hellos[0])
     ring.read(get(b"b"), number=1, kind=Kind.LOCAL)
     ring.until(lambda: not ring.api.channel.backlog_bytes)
@@ -343,9 +338,7 @@ def test_many_free_pages_are_released_after_a_start(ring: Ring) -> None:
     assert ring.state.database.size_bytes == ring.state.database.size_in_use_bytes
 
 
-def test_a_failed_background_verification_does_not_count_as_success(
-    ring: Ring, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_failed_background_verification_does_not_count_as_success(ring, monkeypatch):
     def mistake(*_: object) -> None:
         raise OSError("the clock has gone")
 
@@ -356,9 +349,7 @@ def test_a_failed_background_verification_does_not_count_as_success(
         ring.until(lambda: False)
 
 
-def test_an_entry_that_takes_long_is_counted_and_logged(
-    ring: Ring, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_entry_that_takes_long_is_counted_and_logged(ring, caplog, monkeypatch):
     ring.entry(put(b"a", b"1"))
     ring.results()
     assert ring.service.slow_applies == 0

@@ -19,12 +19,7 @@ from quorate.watch.broadcaster import Hub
 from quorate.watch.groups import Worker
 from quorate.watch.service import perform
 from quorate.wire.messages import EVENT, EVENTS, record_id
-from quorate.wire.watching import (
-    WATCH_NEEDS,
-    HistoryRead,
-    pack_history,
-    pack_history_compacted,
-)
+from quorate.wire.watching import WATCH_NEEDS, HistoryRead, pack_history, pack_history_compacted
 
 REQUEST_BYTES_MAX = 1_572_864
 
@@ -142,7 +137,7 @@ class Link:
 class Client:
     """A client with its watch requests and the received responses."""
 
-    world: World
+    world: WatchWorld
     responses: list[rpc_pb2.WatchResponse] = field(default_factory=list)
     room: int = 1 << 60  # bytes that it accepts before it blocks
 
@@ -204,7 +199,7 @@ def header(revision: int) -> bytes:
     ).SerializeToString()
 
 
-class World:
+class WatchWorld:
     """All parts together. `run` delivers until no message is on its way."""
 
     def __init__(self, random: Random | None = None) -> None:

@@ -21,8 +21,8 @@ from quorate.proto import frames, rpc_pb2
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from tests.api.exchange import Exchange, post
-from tests.api.worker import Worker, failure, get, put, run, unary, worker
-from tests.watch.world import World
+from tests.api.worker import Worker, failure, get, put, unary, worker
+from tests.watch.world import WatchWorld
 
 POST_PUT = floods.call_head(b"/etcdserverpb.KV/Put")
 POST_RANGE = floods.call_head(b"/etcdserverpb.KV/Range")
@@ -31,8 +31,7 @@ POST_RANGE = floods.call_head(b"/etcdserverpb.KV/Range")
 @contextlib.asynccontextmanager
 async def raw(door: Worker) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     """Open a socket for arbitrary octets."""
-    host, _, port = door.address.rpartition(":")
-    reader, writer = await asyncio.open_connection(host, int(port))
+    reader, writer = await asyncio.open_connection(*door.host_and_port)
     try:
         yield reader, writer
     finally:
@@ -89,17 +88,13 @@ async def test_a_usual_head_in_pieces_is_served() -> None:
             await reader.readuntil(b"hello")
 
 
-def test_a_body_that_trickles_in_is_aborted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_body_that_trickles_in_is_aborted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(asgi, "BODY_TIMEOUT_S", 0.05)
-
-    async def scenario() -> None:
-        exchange = Exchange(Gateway(FakeCalls(), 1000), "/v3/kv/put")
-        exchange.send(b'{"key":')
-        start = await exchange.next()
-        assert (start["status"], dict(start["headers"])[b"connection"]) == (504, b"close")
-        await exchange.end()
-
-    asyncio.run(scenario())
+    exchange = Exchange(Gateway(FakeCalls(), 1000), "/v3/kv/put")
+    exchange.send(b'{"key":')
+    start = await exchange.next()
+    assert (start["status"], dict(start["headers"])[b"connection"]) == (504, b"close")
+    await exchange.end()
 
 
 async def test_connections_over_the_limit_are_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -150,33 +145,27 @@ async def test_a_flood_ends_its_own_connection_and_no_other(name: str) -> None:
         assert (await get(channel, b"before")).kvs
 
 
-def test_connections_that_use_too_much_memory_are_closed(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_connections_that_use_too_much_memory_are_closed(monkeypatch, caplog):
     begun = frames.PREFACE + frames.settings({}) + frames.frame(frames.HEADERS, 4, 1, POST_PUT)
-
-    async def scenario() -> None:
-        async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
-            await put(channel, b"before", b"v")
-            readers = []
-            more = frames.frame(frames.DATA, 0, 1, b"x" * 16_000) * 8
-            for number in range(10):
-                reader, writer = await opened.enter_async_context(raw(door))
-                part = b"\0\0\x10\0\0" + b"x" * (15_000 if number else 16_000)
-                writer.write(begun + frames.frame(frames.DATA, 0, 1, part) + more)
-                readers.append(reader)
-            await until(lambda: len(door.listener.grpc.connections) == 11)
-            await until(lambda: sum(one.held_bytes > 140_000 for one in door.listener.grpc.connections) == 10)
-            monkeypatch.setattr(grpc_connection, "HELD_BYTES_MAX", 1_000_000)
-            door.listener.grpc.tick(asyncio.get_running_loop().time())
-            await until(lambda: sum(one.held_bytes for one in door.listener.grpc.connections) <= 1_000_000)
-            with contextlib.suppress(ConnectionResetError):
-                while await readers[0].read(65_536):
-                    pass
-            assert len(door.listener.grpc.connections) > 5
-            assert (await get(channel, b"before")).kvs
-
-    run(scenario)
+    async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
+        await put(channel, b"before", b"v")
+        readers = []
+        more = frames.frame(frames.DATA, 0, 1, b"x" * 16_000) * 8
+        for number in range(10):
+            reader, writer = await opened.enter_async_context(raw(door))
+            part = b"\0\0\x10\0\0" + b"x" * (15_000 if number else 16_000)
+            writer.write(begun + frames.frame(frames.DATA, 0, 1, part) + more)
+            readers.append(reader)
+        await until(lambda: len(door.listener.grpc.connections) == 11)
+        await until(lambda: sum(one.held_bytes > 140_000 for one in door.listener.grpc.connections) == 10)
+        monkeypatch.setattr(grpc_connection, "HELD_BYTES_MAX", 1_000_000)
+        door.listener.grpc.tick(asyncio.get_running_loop().time())
+        await until(lambda: sum(one.held_bytes for one in door.listener.grpc.connections) <= 1_000_000)
+        with contextlib.suppress(ConnectionResetError):
+            while await readers[0].read(65_536):
+                pass
+        assert len(door.listener.grpc.connections) > 5
+        assert (await get(channel, b"before")).kvs
     assert "closing the connection that holds most memory" in caplog.text
 
 
@@ -202,7 +191,7 @@ async def test_a_client_that_sends_requests_without_reading_is_disconnected(monk
 
 def test_endless_watchers_and_requests_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_stream, "PLACES_MAX", 100)
-    world = World()
+    world = WatchWorld()
     good, greedy = world.client(), world.client()
     world.run()
     good.create(b"k")
@@ -228,7 +217,7 @@ def test_endless_watchers_and_requests_are_rejected(monkeypatch: pytest.MonkeyPa
 @pytest.mark.parametrize("asks", ["progress", "what is refused", "and takes back"])
 def test_requests_of_a_client_that_reads_no_answers_are_rejected(monkeypatch: pytest.MonkeyPatch, asks: str) -> None:
     monkeypatch.setattr(watch_stream, "PLACES_MAX", 100)
-    world = World()
+    world = WatchWorld()
     good, greedy = world.client(), world.client()
     world.run()
     greedy.create(b"k", watch_id=7)

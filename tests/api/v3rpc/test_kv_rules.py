@@ -6,16 +6,9 @@ import pytest
 
 from harness import seeds
 from quorate.api.v3rpc.kv import is_serializable
-from quorate.proto.rpc_pb2 import (
-    Compare,
-    DeleteRangeRequest,
-    PutRequest,
-    RangeRequest,
-    RequestOp,
-    TxnRequest,
-)
+from quorate.proto.rpc_pb2 import Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from quorate.wire import errors
-from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.errors import EtcdError
 from quorate.wire.requests import (
     check_put,
     check_range,
@@ -25,6 +18,7 @@ from quorate.wire.requests import (
     is_read_only,
     txn_cost,
 )
+from tests.refusals import error_of, fails
 
 
 def put(key: bytes) -> RequestOp:
@@ -43,14 +37,6 @@ def txn(success: list[RequestOp], failure: list[RequestOp] | None = None) -> Req
     return RequestOp(request_txn=TxnRequest(success=success, failure=failure or []))
 
 
-def error_of(request: TxnRequest, ops_max: int = 128) -> EtcdError | None:
-    try:
-        check_txn(request, ops_max)
-    except CallFailed as failed:
-        return failed.error
-    return None
-
-
 @pytest.mark.parametrize(
     ("request_", "error"),
     [
@@ -61,9 +47,7 @@ def error_of(request: TxnRequest, ops_max: int = 128) -> EtcdError | None:
     ],
 )
 def test_range_that_etcd_refuses(request_: RangeRequest, error: EtcdError) -> None:
-    with pytest.raises(CallFailed) as caught:
-        check_range(request_)
-    assert caught.value.error == error
+    fails(error, check_range, request_)
 
 
 @pytest.mark.parametrize(
@@ -75,9 +59,7 @@ def test_range_that_etcd_refuses(request_: RangeRequest, error: EtcdError) -> No
     ],
 )
 def test_put_that_etcd_refuses(request_: PutRequest, error: EtcdError) -> None:
-    with pytest.raises(CallFailed) as caught:
-        check_put(request_)
-    assert caught.value.error == error
+    fails(error, check_put, request_)
 
 
 def test_requests_without_a_fault_pass() -> None:
@@ -124,21 +106,21 @@ TXNS: dict[str, tuple[TxnRequest, EtcdError | None]] = {
 @pytest.mark.parametrize("name", TXNS)
 def test_transactions_are_checked_as_by_etcd(name: str) -> None:
     request, error = TXNS[name]
-    assert error_of(request) == error
+    assert error_of(check_txn, request, 128) == error
 
 
 def test_longest_list_of_a_txn_is_limited() -> None:
     three = [get(b"a")] * 3
-    assert error_of(TxnRequest(success=three), 3) is None
-    assert error_of(TxnRequest(success=three), 2) == errors.TOO_MANY_OPS
-    assert error_of(TxnRequest(failure=three), 2) == errors.TOO_MANY_OPS
-    assert error_of(TxnRequest(compare=[Compare(key=b"a")] * 3), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(success=three), 3) is None
+    assert error_of(check_txn, TxnRequest(success=three), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(failure=three), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(compare=[Compare(key=b"a")] * 3), 2) == errors.TOO_MANY_OPS
 
 
 def test_a_nested_transaction_shares_its_parents_limit() -> None:
     nested = TxnRequest(success=[txn([get(b"a"), get(b"b")])])
-    assert error_of(nested, 3) is None
-    assert error_of(nested, 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, nested, 3) is None
+    assert error_of(check_txn, nested, 2) == errors.TOO_MANY_OPS
 
 
 def test_a_nested_transaction_costs_what_is_in_it() -> None:
@@ -149,7 +131,7 @@ def test_a_nested_transaction_costs_what_is_in_it() -> None:
 
 
 def test_too_many_ops_is_found_before_other_faults() -> None:
-    assert error_of(TxnRequest(compare=[Compare()], success=[put(b"")] * 3), 2) == errors.TOO_MANY_OPS
+    assert error_of(check_txn, TxnRequest(compare=[Compare()], success=[put(b"")] * 3), 2) == errors.TOO_MANY_OPS
 
 
 def test_read_only_and_serializable_are_distinguished() -> None:

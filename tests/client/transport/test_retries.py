@@ -1,7 +1,5 @@
 """Retries after a lost answer: only calls that cannot take effect twice are repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -55,9 +53,7 @@ WRITES: dict[str, Callable[[Client], object]] = {
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-def test_a_write_with_a_lost_answer_is_not_repeated(
-    forgetful: tuple[Forgetful, Client], write: Callable[[Client], object]
-) -> None:
+def test_a_write_with_a_lost_answer_is_not_repeated(forgetful, write):
     """jetcd #1444, etcd #18424 and #14890: transactions with a lost answer were applied twice."""
     handler, client = forgetful
     with pytest.raises(OutcomeUnknownError):

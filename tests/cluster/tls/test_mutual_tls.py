@@ -28,8 +28,6 @@ from quorate.node.tls.certificates import Issued, Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.wire import errors
 
-REVOKED = ("revoked", Subject("gone", LOCAL), Purpose.PEER)
-
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -238,7 +236,8 @@ def test_a_certificate_identifies_a_user_over_grpc_but_not_the_gateway(secured: 
             assert refusal(caught.value) == ("PERMISSION_DENIED", errors.PERMISSION_DENIED.text)
             with httpx.Client(verify=secured.context) as client:
                 answer = client.post(f"https://{node.endpoint}/v3/kv/range", json={"key": "aw=="}, timeout=20)
-                assert (answer.status_code, "will be ignored" in answer.text) == (400, True)
+                assert answer.status_code == 400
+                assert "will be ignored" in answer.text
                 assert client.get(f"https://{node.endpoint}/health", timeout=20).json()["health"] == "true"
         finally:
             root.unary("Auth/AuthDisable", rpc_pb2.AuthDisableRequest())

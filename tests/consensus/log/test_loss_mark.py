@@ -1,7 +1,5 @@
 """A log that lost acknowledged entries stays marked until its member has a new id, or the operator accepts the loss."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -18,7 +16,8 @@ from quorate.consensus.recovery.replacement import Claim, Grant
 from quorate.consensus.start import bootstrap
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from tests.consensus.local_member import SEGMENT_BYTES, config_for, member, nobody
+from tests.consensus.local_member import SEGMENT_BYTES, config_for, member
+from tests.consensus.start.starts import nobody
 
 TWO = "default=http://localhost:2380,other=http://localhost:1"
 

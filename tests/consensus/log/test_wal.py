@@ -1,6 +1,4 @@
-"""The log on a real file system: restarts, crashes, overwritten tails, dropped segments, full disks."""
-
-from __future__ import annotations
+"""The log on a real file system: restarts, crashes, overwritten tails, dropped segments, full and failing disks."""
 
 import errno
 import os
@@ -17,6 +15,8 @@ from quorate.consensus.log.wal_format import HEADER_BYTES, DamagedLog
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from tests.consensus.log.wals import BATCH, SEGMENT_BYTES, create, entries, fill, recover
 
+BAD_PAGE = 3
+
 
 def content(wal: Wal) -> list[Entry]:
     return wal.entries(wal.first_index(), wal.last_index + 1, 1 << 30) if wal.last_index >= wal.first_index() else []
@@ -24,6 +24,12 @@ def content(wal: Wal) -> list[Entry]:
 
 def crash(wal: Wal) -> None:
     wal.abandon()
+
+
+def restarted(wal: Wal, directory: Path) -> Wal:
+    """The log as the next start finds it after a crash."""
+    crash(wal)
+    return recover(directory)
 
 
 def test_a_segment_is_filled_with_zeros_unless_the_last_one_had_large_batches(tmp_path: Path, monkeypatch) -> None:
@@ -57,8 +63,7 @@ def test_a_restart_finds_entries_and_hard_state(tmp_path: Path) -> None:
     wal.append(entries(1, 3), HardState(1, 9, 0))
     wal.append([], HardState(2, 5, 3))
     wal.append(entries(4, 4, term=2), HardState(2, 5, 3))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert entries(1, 3) + entries(4, 4, term=2) == content(wal)
     assert (HardState(2, 5, 3), 7, 9) == (wal.hard_state, wal.cluster_id, wal.member_id)
     wal.append(entries(5, 5, term=2), HardState(2, 5, 4))
@@ -68,9 +73,7 @@ def test_a_restart_finds_entries_and_hard_state(tmp_path: Path) -> None:
     wal.close()
 
 
-def test_entries_of_a_killed_process_are_synced_before_they_count(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_entries_of_a_killed_process_are_synced_before_they_count(tmp_path, monkeypatch):
     wal = create(tmp_path)
     wal.append(entries(1, 1), HardState(1, 9, 0))
     crash(wal)
@@ -111,8 +114,7 @@ def test_a_replaced_tail_stays_replaced_across_segments(tmp_path: Path) -> None:
     wal.append(entries(3, 4, term=2), HardState(2, 9, 0))
     expected = entries(1, 2, size=8000) + entries(3, 4, term=2)
     assert expected == content(wal)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert expected == content(wal)
     assert 2 == wal.term(4)
     crash(wal)
@@ -129,8 +131,7 @@ def test_whole_segments_are_dropped_and_the_log_begins_later(tmp_path: Path) -> 
     assert len(segment_paths(tmp_path)) < count
     assert 1 == wal.term(first - 1)
     assert entries(first, 99, size=8000) == content(wal)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert (first, 99) == (wal.first_index(), wal.last_index)
     assert entries(first, 99, size=8000) == content(wal)
     crash(wal)
@@ -140,16 +141,13 @@ def test_an_empty_new_segment_does_not_lose_term_and_vote(tmp_path: Path) -> Non
     wal = create(tmp_path)
     wal.append(entries(1, 5), HardState(3, 9, 5))
     wal._switch(wal._positions.last())  # then a crash before the first batch of the segment
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     wal.compact(5)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert HardState(3, 9, 5) == wal.hard_state
     wal.append(entries(6, 6, term=3), HardState(3, 9, 5))
     wal.compact(5)
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert (6, HardState(3, 9, 5)) == (wal.first_index(), wal.hard_state)
     crash(wal)
 
@@ -181,8 +179,7 @@ def test_a_reset_log_continues_after_the_snapshot(tmp_path: Path) -> None:
     wal.reset(1000, 4, HardState(4, 0, 1000))
     assert (1001, 1000, 4) == (wal.first_index(), wal.last_index, wal.term(1000))
     wal.append(entries(1001, 1002, term=4), HardState(4, 0, 1000))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert entries(1001, 1002, term=4) == content(wal)
     assert HardState(4, 0, 1000) == wal.hard_state
     crash(wal)
@@ -205,9 +202,7 @@ def test_a_crash_before_the_old_segments_are_removed_does_not_revive_them(tmp_pa
     assert not old.exists()
 
 
-def test_term_and_vote_survive_an_interrupted_reset_and_a_failing_disk(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_term_and_vote_survive_an_interrupted_reset_and_a_failing_disk(tmp_path, monkeypatch):
     """The segment of the reset exists but is empty. Only the replaced segments still hold term and vote."""
     wal = create(tmp_path)
     wal.append(entries(1, 3), HardState(3, 5, 3))
@@ -238,8 +233,7 @@ def test_recovery_returns_the_entries_of_the_requested_kinds(tmp_path: Path) -> 
     conf = Entry(2, 1, int(EntryKind.CONF), b"first")
     wal.append([*entries(1, 1), conf, Entry(3, 1, int(EntryKind.CONF), b"replaced")], HardState(1, 9, 0))
     wal.append(entries(3, 3, term=2), HardState(2, 9, 0))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert [conf] == wal.recovered
     crash(wal)
 
@@ -408,8 +402,7 @@ def test_an_entry_larger_than_a_segment_is_kept(tmp_path: Path) -> None:
     big = entries(1, 1, size=3 * SEGMENT_BYTES)
     wal.append(big, HardState(1, 9, 0))
     wal.append(entries(2, 2), HardState(1, 9, 0))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert big + entries(2, 2) == content(wal)
     crash(wal)
 
@@ -439,8 +432,7 @@ def test_a_full_disk_rejects_entries_but_not_votes(tmp_path: Path, monkeypatch: 
     wal._store.close()
     assert wal.has_space()
     wal.append(entries(index + 1, index + 1), HardState(2, 5, 0))
-    crash(wal)
-    wal = recover(tmp_path)
+    wal = restarted(wal, tmp_path)
     assert (index + 1, HardState(2, 5, 0)) == (wal.last_index, wal.hard_state)
     crash(wal)
 
@@ -524,3 +516,54 @@ def test_a_zero_sector_with_a_single_expected_bit_is_a_torn_write(tmp_path: Path
         wal = recover(tmp_path)
         assert wal.last_index == 1
         crash(wal)
+
+
+def with_a_bad_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make reads of a segment fail from one page on, as a bad sector does."""
+    read = os.pread
+
+    def refuse(_path: Path) -> bytes:
+        raise OSError(errno.EIO, "Input/output error")
+
+    def piece(descriptor: int, size: int, offset: int) -> bytes:
+        if offset + size > 4096 * BAD_PAGE:
+            raise OSError(errno.EIO, "Input/output error")
+        return read(descriptor, size, offset)
+
+    monkeypatch.setattr(Path, "read_bytes", refuse)
+    monkeypatch.setattr(os, "pread", piece)
+
+
+def test_an_unreadable_page_is_reported_as_damage_with_its_place(tmp_path, monkeypatch):
+    """Without a check, SIGBUS would end the process, and no message would name the file."""
+    wal = create(tmp_path)
+    wal.append(entries(1, 5, size=8000), HardState(1, 9, 0))
+    with monkeypatch.context() as patched:
+        with_a_bad_page(patched)
+        with pytest.raises(DamagedLog, match="entry 5 is unreadable"):
+            wal.entries(5, 6, 1 << 30)
+        wal.abandon()
+        with pytest.raises(DamagedLog, match=r"cannot read it \(Input/output error\)") as damage:
+            recover(tmp_path)
+    assert (str(segment_paths(tmp_path)[0]), 4096 * BAD_PAGE) == (damage.value.file, damage.value.offset)
+    recover(tmp_path).close()
+
+
+def test_a_segment_that_cannot_be_created_reports_the_systems_error(tmp_path, monkeypatch):
+    """A read-only disk must not be reported as a full database."""
+    wal = create(tmp_path)
+    wal._store.close()
+    wal._store._ready = False
+    with monkeypatch.context() as patched:
+
+        def refuse(_descriptor: int, _offset: int, _size: int) -> None:
+            raise OSError(errno.EROFS, "Read-only file system")
+
+        patched.setattr(os, "posix_fallocate", refuse)
+        wal.has_space()
+        wal._store.close()
+        assert wal.no_space_error is None
+        with pytest.raises(OSError, match="Read-only file system"):
+            fill(wal)
+        assert wal.has_space()
+    wal.abandon()

@@ -1,12 +1,8 @@
 """One member between a fake api worker and a fake storage."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from pathlib import Path
-
-import pytest
 
 from harness.deadlines import until
 from harness.fakes.neighbours import FakeApi, FakeStorage, grown
@@ -94,9 +90,7 @@ async def test_metrics_have_etcds_names(tmp_path: Path) -> None:
         assert "etcd_disk_wal_write_duration_seconds_bucket" in text
 
 
-async def test_a_blocked_neighbour_causes_only_one_pending_retry(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_blocked_neighbour_causes_only_one_pending_retry(tmp_path, monkeypatch):
     async with member(tmp_path) as driver:
         loop = asyncio.get_running_loop()
         tries: list[float] = []

@@ -1,7 +1,5 @@
 """The first start of a member: errors with etcd's texts, and the settings that a restart ignores."""
 
-from __future__ import annotations
-
 import errno
 import os
 from dataclasses import replace
@@ -367,9 +365,7 @@ def test_another_token_founds_a_new_cluster_beside_a_running_one(tmp_path: Path)
     start.wal.abandon()
 
 
-def test_a_restart_with_new_peer_urls_logs_the_command_to_change_them(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_restart_with_new_peer_urls_logs_the_command_to_change_them(tmp_path, caplog):
     """For example, if the members of a plain cluster are restarted with TLS."""
     begin(tmp_path).wal.abandon()
     begin(tmp_path).wal.abandon()

@@ -1,7 +1,5 @@
 """Files from a data directory instead of a backup: the WAL beside them is read, and mismatched files are refused."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -12,7 +10,7 @@ import pytest
 
 from quorate.ctl.files.backup import LACKS_WRITES
 from quorate.storage.backup import restoration
-from tests.ctl.files.test_backup import utl
+from tests.ctl.offline import utl
 from tests.storage.member import Member
 
 SUFFIXES = ("", "-wal", "-shm")
@@ -46,14 +44,11 @@ def copied(member: Member, directory: Path, *suffixes: str) -> Path:
 def status(path: Path) -> dict[str, int]:
     result = utl("snapshot", "status", path, "-w", "json")
     assert result.exit_code == 0, result.output
-    answer: dict[str, int] = json.loads(result.stdout)
-    return answer
+    return json.loads(result.stdout)
 
 
 @pytest.mark.parametrize("suffixes", [("", "-wal"), SUFFIXES])
-def test_rows_that_exist_only_in_the_wal_are_read_and_restored(
-    member: Member, tmp_path: Path, suffixes: tuple[str, ...]
-) -> None:
+def test_rows_that_exist_only_in_the_wal_are_read_and_restored(member, tmp_path, suffixes):
     path = copied(member, tmp_path / "copy", *suffixes)
     assert (200, 201) == (status(path)["totalKey"], status(path)["revision"])
     hashed = utl("hashkv", path, "-w", "json")
@@ -109,9 +104,7 @@ def test_a_database_and_a_wal_of_different_times_are_rejected(member: Member, tm
 
 
 @pytest.mark.parametrize("suffixes", [("",), ("", "-wal"), SUFFIXES])
-def test_files_on_a_read_only_file_system_are_read(
-    member: Member, tmp_path: Path, suffixes: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_files_on_a_read_only_file_system_are_read(member, tmp_path, suffixes, monkeypatch):
     path = copied(member, tmp_path / "copy", *suffixes)
     monkeypatch.setattr(os, "access", lambda _path, _mode: False)
     assert (200 if "-wal" in suffixes else 100) == status(path)["totalKey"]

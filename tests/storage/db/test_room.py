@@ -1,7 +1,5 @@
 """A full disk or an exhausted quota, in all the ways SQLite reports it, and a WAL that shrinks again."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3
@@ -28,9 +26,7 @@ def on_disk_full(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
 
 @pytest.mark.parametrize("number", [errno.EDQUOT, errno.ENOSPC])
 @pytest.mark.parametrize("call", ["write", "sync"])
-def test_an_error_of_a_full_disk_keeps_all_rows_pending(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, call: str
-) -> None:
+def test_an_error_of_a_full_disk_keeps_all_rows_pending(tmp_path, monkeypatch, number, call):
     """SQLite reports "disk I/O error" for an exhausted quota."""
     is_full = False
     with failing(lambda _path, asked: Failure(IO_ERRORS[call]) if is_full and asked == call else None):

@@ -1,6 +1,7 @@
 """Permission checks of commands and questions: a caller's permissions at every place of the log."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -8,12 +9,11 @@ import pytest
 
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
-from quorate.wire.errors import EtcdError
 from quorate.wire.identity import NODE, UNCHECKED, Caller, Need, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, pack_command
 from quorate.wire.requests import plain_put_end, plain_range_key
+from tests.refusals import fails
 from tests.storage.guarded import Guarded
-from tests.storage.refusals import fails
 
 
 def plain_put_key(body: bytes) -> bytes:
@@ -22,9 +22,8 @@ def plain_put_key(body: bytes) -> bytes:
 
 @pytest.fixture
 def member(tmp_path: Path) -> Iterator[Guarded]:
-    made = Guarded(tmp_path / "db")
-    yield made
-    made.close()
+    with closing(Guarded(tmp_path / "db")) as member:
+        yield member
 
 
 def test_a_revocation_applies_to_all_later_entries(member: Guarded) -> None:
@@ -151,9 +150,7 @@ def test_the_node_itself_may_read_its_state_but_propose_nothing(member: Guarded)
         ("", Need.USER, errors.USER_EMPTY),
     ],
 )
-def test_permissions_for_calls_of_other_processes(
-    member: Guarded, name: str, need: Need, error: EtcdError | None
-) -> None:
+def test_permissions_for_calls_of_other_processes(member, name, need, error):
     def ask() -> object:
         return member.question(member.identity(name), Op.PERMISSION, bytes((need,)))
 

@@ -1,13 +1,11 @@
 """HashKV compared with a real etcd that has the same history; skipped if no etcd is installed."""
 
-from __future__ import annotations
-
 import random
-import shutil
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -65,8 +63,7 @@ class Etcd:
             request_serializer=lambda message: message.SerializeToString(),
             response_deserializer=rpc_pb2.HashKVResponse.FromString,
         )
-        response: rpc_pb2.HashKVResponse = call(rpc_pb2.HashKVRequest(revision=revision), timeout=5)
-        return response
+        return call(rpc_pb2.HashKVRequest(revision=revision), timeout=5)
 
     def close(self) -> None:
         self._channel.close()
@@ -76,14 +73,9 @@ class Etcd:
 
 @pytest.fixture
 def etcd() -> Iterator[Etcd]:
-    directory = Path(tempfile.mkdtemp())
-    made = Etcd(directory)
-    try:
+    with tempfile.TemporaryDirectory() as directory, closing(Etcd(Path(directory))) as made:
         made.wait()
         yield made
-    finally:
-        made.close()
-        shutil.rmtree(directory)
 
 
 def test_the_hash_of_a_history_is_the_one_etcd_computes(etcd: Etcd, tmp_path: Path) -> None:
