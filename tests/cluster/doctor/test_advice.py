@@ -97,7 +97,8 @@ def test_a_wrong_peer_url_is_corrected_before_a_promotion() -> None:
         node.start()
         wait_until(lambda: node.peer_url in str(plain.named("peer-url")["commands"]), "it names the right URL")
         finding = plain.named("peer-url")
-        assert (True, False) == (wrong in finding["text"], "promote" in str(plain.command()))
+        assert wrong in finding["text"]
+        assert "promote" not in str(plain.command())
         plain.paste(*finding["commands"])
         plain.paste(*plain.named("learner")["commands"])
         plain.wait_well()
@@ -136,7 +137,8 @@ def test_a_caller_without_a_login_learns_only_of_the_fault() -> None:
         plain.paste(f"quorate supervisorctl --name={node.name} stop storage")
         plain.named("down")
         shown = "".join(plain.http("GET", f"/v1/{path}").text for path in ("status", "members", "doctor"))
-        assert (False, False) == (node.name in shown, str(node.data_dir) in shown)
+        assert node.name not in shown
+        assert str(node.data_dir) not in shown
 
 
 def test_the_route_asks_all_members_for_a_caller_with_a_token() -> None:

@@ -119,7 +119,8 @@ def test_a_member_is_silent(secured: Site) -> None:
 def test_all_members_are_silent(secured: Site) -> None:
     with paused(secured.nodes[0]):
         ran = secured.run("quoratectl doctor --command-timeout=1s")
-    assert (2, True) == (ran.returncode, "no member gave a report" in ran.stderr)
+    assert 2 == ran.returncode
+    assert "no member gave a report" in ran.stderr
 
 
 @pytest.mark.parametrize("damage", [file_damage.cut_database, file_damage.lose_membership])

@@ -177,7 +177,8 @@ def test_only_a_chosen_time_is_restored_if_the_newest_state_is_damaged(tmp_path)
         max(tmp_path.glob("v1/*/*/*.changes"), key=lambda path: path.stat().st_mtime_ns).write_bytes(b"damaged")
         roster.set_flags(*backup_flags(tmp_path))
         roster.start(0)
-        assert (1, True) == (first.process.wait(90), "may both be the newest" in first.log)
+        assert 1 == first.process.wait(90)
+        assert "may both be the newest" in first.log
 
 
 @pytest.mark.thorough
