@@ -16,10 +16,24 @@ from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, read_image
 from quorate.node.places import CONFIG_VARIABLE
 from quorate.node.settings.config import Config, render
 from quorate.testing.ports import free_ports
-from quorate.wire.messages import ClusterOp, Op, pack_command
+from quorate.wire.messages import APPLIED, APPLIED_AGAIN_S, ClusterOp, Kind, Op, pack_command
 
-ELECTION_MS = 300
+ELECTION_MS = 500
 SEGMENT_BYTES = 256 * 1024
+
+
+class LiveStorage(FakeStorage):
+    """Repeats its position as storage does. A leader takes silence for a hang, and hands over."""
+
+    def attach(self, loop: asyncio.AbstractEventLoop) -> None:
+        super().attach(loop)
+        self._report(loop)
+
+    def _report(self, loop: asyncio.AbstractEventLoop) -> None:
+        if self._open:
+            self.channel.send(Kind.APPLIED, APPLIED.pack(self.applied_index, self.durable_index))
+            self.flush()
+            loop.call_later(APPLIED_AGAIN_S, self._report, loop)
 
 
 class Node:
@@ -47,7 +61,7 @@ class Node:
         self.start_storage()
 
     def start_storage(self) -> None:
-        self.storage = FakeStorage(self.config.run_path, self.state, self.durable_index)
+        self.storage = LiveStorage(self.config.run_path, self.state, self.durable_index)
         self.storage.attach(asyncio.get_running_loop())
 
     def stop_storage(self) -> None:
