@@ -15,7 +15,7 @@ pytest_plugins = ["harness.suite.failures", "harness.suite.replay", "harness.sui
 
 TESTS = Path(__file__).parent
 # Folders in which many tests start real servers or simulate whole clusters.
-SLOW = ("client", "cluster", "conformance", "console", "ctl", "discovery", "proxy", "simulation")
+SLOW = ("client", "cluster", "conformance", "console", "ctl", "discovery", "proxy", "simulation", "testing")
 # Seconds after which an `async def` test of these folders has missed its deadline. Others have only pytest's limit.
 DEADLINES_S = {"api": 40.0, "consensus/peers": 30.0}
 

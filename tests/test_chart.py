@@ -17,7 +17,10 @@ from quorate.node.settings import roster, sources, validation
 from quorate.node.settings.flags import parse_arguments
 from quorate.wire.versions import release
 
-pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed; .ci/prepare installs it")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed; .ci/prepare installs it"),
+]
 
 ROOT = Path(__file__).resolve().parent.parent
 CHART = ROOT / "deploy" / "chart"

@@ -31,6 +31,8 @@ from quorate.node.launcher.etcd_data import BBOLT_MARK
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 
+pytestmark = pytest.mark.slow  # a real node for most tests
+
 ROOT = Path(__file__).resolve().parent.parent.parent
 SECONDS_MAX = 20.0
 CREDENTIALS = Struct("3i")  # pid, uid and gid of a datagram's sender

@@ -15,6 +15,8 @@ from harness import seeds
 from harness.nodes.cluster import quorate_cluster, service_pid
 from quorate.api.http.rest.names import Cursor
 
+pytestmark = pytest.mark.slow  # every route, on real nodes
+
 OPEN = {("POST", "/v1/session"), ("GET", "/v1/me")}
 LARGE = {("PUT", "/v1/keys/{key}"), ("PATCH", "/v1/keys/{key}"), ("POST", "/v1/txn"), ("POST", "/v1/undo")}
 LARGE |= {("POST", "/v1/import")}
