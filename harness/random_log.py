@@ -152,4 +152,4 @@ class RandomLog:
         rng = self._rng
         method = rng.choice((v2.Method.PUT, v2.Method.POST, v2.Method.DELETE, v2.Method.SYNC))
         path = rng.choice((b"/1/a", b"/1/a/b", b"/1/c"))
-        return v2.Request(method, path, b"v", ttl=rng.choice((None, 20)), time_ns=self._index * 10**9).pack()
+        return v2.V2Request(method, path, b"v", ttl=rng.choice((None, 20)), time_ns=self._index * 10**9).pack()

@@ -12,7 +12,7 @@ from harness.nodes import document
 from quorate.api.calls import ring, watches
 from quorate.api.concurrency import recipes
 from quorate.api.http import asgi
-from quorate.api.http2.limits import Limits, Strain
+from quorate.api.http2.limits import ConnectionLimits, Strain
 from quorate.api.port import grpc as grpc_connection
 from quorate.api.port import http1, listener
 from quorate.api.v3rpc import watch, watch_stream
@@ -184,7 +184,7 @@ def test_the_limits_of_the_threat_model_match_the_code() -> None:
         "time for the first bytes": f"{listener.FIRST_OCTETS_TIMEOUT_S:g} s; {http1.HEAD_TIMEOUT_S:g} s; "
         f"{asgi.BODY_TIMEOUT_S:g} s",
         "headers of a request": f"{http1.HEAD_BYTES_MAX // 1024} KiB",
-        "a message; all incomplete requests": f"{Limits().partial_bytes_max // mib} MiB",
+        "a message; all incomplete requests": f"{ConnectionLimits().partial_bytes_max // mib} MiB",
         "HTTP/2 frames without use": f"{Strain.BURST:,} at once, {Strain.RATE_PER_S:,} a second",
         "answers that wait for a client": f"{grpc_connection.HOLD_BYTES // mib} MiB",
         "unfinished requests and waiting answers": f"{grpc_connection.HELD_BYTES_MAX // mib // 1024} GiB",

@@ -11,7 +11,7 @@ from bench.cases.basic import BIG_QUOTA, CALL_S_MAX, Case, Context, Figures, Goa
 from bench.generator import engine, messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 from quorate.testing.ports import HOST
 
 CHANGES_PER_MEGABYTE: Final = 100  # 100,000 after a gigabyte
@@ -45,7 +45,7 @@ def _wait_shipped(cluster: servers.Cluster) -> None:
     revision = cluster.leader().status()["revision"]
 
     def is_shipped() -> bool:
-        return any(State.load(node.data_dir / "run").revision >= revision for node in cluster.nodes)
+        return any(BackupState.load(node.data_dir / "run").revision >= revision for node in cluster.nodes)
 
     wait_until(is_shipped, "the backup does not catch up", CALL_S_MAX)
 

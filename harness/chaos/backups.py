@@ -21,10 +21,10 @@ from harness.nodes import processes
 from quorate.backup import catalog
 from quorate.backup.archive import Archive
 from quorate.backup.catalog import Point
-from quorate.backup.encryption import Keys
+from quorate.backup.encryption import Keyring
 from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.targets import Directory
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 from quorate.storage.db import records, schema
 from quorate.testing.members import marked, send_signal
 from quorate.wire.messages import MAIN_SHIFT
@@ -60,7 +60,7 @@ async def disturb(cluster: ChaosCluster) -> None:
 async def _check_reports(cluster: ChaosCluster) -> None:
     """A member's revision can be restored, and so can all that it had before its reported age."""
     dice = random.Random(f"reports {cluster.seed}")
-    archive = Archive(Directory(cluster.directory / PLACE), Keys())
+    archive = Archive(Directory(cluster.directory / PLACE), Keyring())
     had: dict[int, list[tuple[float, float]]] = {}  # by the pid of a node: a time, and its revision then
     while True:
         await asyncio.sleep(dice.uniform(*REPORT_S))
@@ -101,7 +101,7 @@ async def _disturb(cluster: ChaosCluster) -> None:
                 _link(cluster.directory, PLACE)
             continue
         for node in cluster.nodes:
-            if State.load(node.data_dir / "run").is_shipping:
+            if BackupState.load(node.data_dir / "run").is_shipping:
                 pids = [pid for pid in marked(node.mark) if "quorate.backup" in processes.command_line(pid)]
                 cluster.note(f"kill backup of {node.name} {pids}")
                 send_signal(pids, signal.SIGKILL)
@@ -114,7 +114,7 @@ def _link(directory: Path, name: str) -> None:
 
 async def check(cluster: ChaosCluster, log: Sequence[Change]) -> None:
     """Wait until the backup has the end of the log, then restore and compare. Findings go to the cluster."""
-    archive = Archive(Directory(cluster.directory / PLACE), Keys())
+    archive = Archive(Directory(cluster.directory / PLACE), Keyring())
     last = log[-1].revision if log else 1
     try:
         async with asyncio.timeout(SHIPPED_WITHIN_S):

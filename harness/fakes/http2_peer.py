@@ -9,9 +9,9 @@ import h2.events
 import h2.exceptions
 from hpack import Decoder, Encoder
 
-from quorate.api.http2.connection import Connection
+from quorate.api.http2.connection import Http2Connection
 from quorate.api.http2.events import CALL, Event
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto import frames
 from quorate.proto.frames import frame
 
@@ -61,11 +61,11 @@ def split_frames(data: bytes) -> list[tuple[int, int, int, bytes]]:
 class RawClient:
     """Writes valid or invalid frames and reads the server's answers."""
 
-    limits: Limits = field(default_factory=Limits)
+    limits: ConnectionLimits = field(default_factory=ConnectionLimits)
     greeted: bool = True
 
     def __post_init__(self) -> None:
-        self.server = Connection(self.limits, UNARY, now=0.0)
+        self.server = Http2Connection(self.limits, UNARY, now=0.0)
         self.encoder = Encoder()
         self.decoder = Decoder()
         self.sent: list[tuple[int, int, int, bytes]] = []
@@ -115,8 +115,8 @@ class RawClient:
 class H2Client:
     """A client built on the `h2` library, connected to a server without a socket."""
 
-    def __init__(self, limits: Limits | None = None) -> None:
-        self.server = Connection(limits or Limits(), UNARY, now=0.0)
+    def __init__(self, limits: ConnectionLimits | None = None) -> None:
+        self.server = Http2Connection(limits or ConnectionLimits(), UNARY, now=0.0)
         config = h2.config.H2Configuration(client_side=True, header_encoding="utf-8")
         self.h2 = h2.connection.H2Connection(config)
         self.h2.initiate_connection()

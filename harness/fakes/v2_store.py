@@ -3,7 +3,7 @@
 import asyncio
 from typing import Final
 
-from quorate.storage.v2.store import Store
+from quorate.storage.v2.store import V2Tree
 from quorate.wire import v2
 
 NOON_NS: Final = 1_700_000_000_000_000_000  # 2023-11-14T22:13:20Z
@@ -13,14 +13,14 @@ class FakeV2Store:
     """Has the methods of `calls.v2.V2Store`. `now_ns` is the time of all requests."""
 
     def __init__(self) -> None:
-        self.store: Store[int] = Store()
+        self.store: V2Tree[int] = V2Tree()
         self.now_ns = NOON_NS
         self.is_stopping = asyncio.Event()
         self._waiting: dict[int, asyncio.Future[v2.Event]] = {}
         self._asked = 0
 
-    async def do(self, request: v2.Request) -> v2.Event:
-        sent = v2.Request.unpack(request._replace(time_ns=self.now_ns).pack())
+    async def do(self, request: v2.V2Request) -> v2.Event:
+        sent = v2.V2Request.unpack(request._replace(time_ns=self.now_ns).pack())
         try:
             return v2.unpack_answer(self.store.do(sent)._replace(raft_index=9, raft_term=2).pack())
         finally:

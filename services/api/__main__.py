@@ -8,7 +8,7 @@ from typing import Final
 
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.api import assembly
-from quorate.api.calls.dispatch import Calls
+from quorate.api.calls.dispatch import NodeCalls
 from quorate.api.calls.readiness import wait_joined
 from quorate.api.calls.ring import Ring
 from quorate.api.metrics import tracing
@@ -72,7 +72,7 @@ async def serve(config: Config, ring: Ring, listener: Listener, sockets: list[Li
         lifecycle.ready_to_serve(config)
 
 
-async def follow_neighbours(ring: Ring, calls: Calls) -> None:
+async def follow_neighbours(ring: Ring, calls: NodeCalls) -> None:
     """Follow which processes of the node hang. Raises BrokenLink if a frame of one is missing."""
     while True:
         ring.check_gaps()

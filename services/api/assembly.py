@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from quorate.api.calls.counters import Outcomes
-from quorate.api.calls.dispatch import CallLimits, Calls
+from quorate.api.calls.dispatch import CallLimits, NodeCalls
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.limiter import Limiter
-from quorate.api.calls.node_view import Report
+from quorate.api.calls.node_view import MetricsReport
 from quorate.api.calls.response_headers import ResponseHeaders
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.stamps import Stamper
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
 from quorate.api.calls.watches import Watches
 from quorate.api.clients.control import ClientControl, Fields
-from quorate.api.concurrency.election import Election
-from quorate.api.concurrency.lock import Lock
+from quorate.api.concurrency.election import ElectionService
+from quorate.api.concurrency.lock import LockService
 from quorate.api.concurrency.recipes import Recipes
 from quorate.api.credentials.passwords import Passwords
 from quorate.api.credentials.token_settings import parse_auth_token
@@ -31,19 +31,19 @@ from quorate.api.http.front import Front, MetricsFront
 from quorate.api.http.gateway.application import Gateway
 from quorate.api.http.metering import Metered
 from quorate.api.http.probes import Probes
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.metrics.activity import Sampler
 from quorate.api.port.grpc import GrpcServer
 from quorate.api.port.listener import HttpServer, Kind, Listener, ListenSocket, open_sockets
 from quorate.api.port.tls import TlsPort
-from quorate.api.v3rpc.auth import Auth
-from quorate.api.v3rpc.cluster import Cluster
+from quorate.api.v3rpc.auth import AuthService
+from quorate.api.v3rpc.cluster import ClusterService
 from quorate.api.v3rpc.health import Health
-from quorate.api.v3rpc.kv import KV
-from quorate.api.v3rpc.lease import Lease, LeaseIds
-from quorate.api.v3rpc.maintenance import Maintenance
+from quorate.api.v3rpc.kv import KvService
+from quorate.api.v3rpc.lease import LeaseIds, LeaseService
+from quorate.api.v3rpc.maintenance import MaintenanceService
 from quorate.api.v3rpc.quota import Quota
-from quorate.api.v3rpc.watch import Watch
+from quorate.api.v3rpc.watch import WatchService
 from quorate.node import logs
 from quorate.node.places import ALLOWANCES_FILE, CALLS_SOCKET, LEDGER_FILE
 from quorate.node.process import lifecycle, scoreboard
@@ -59,7 +59,7 @@ from quorate.wire.versions import ETCD_VERSION
 
 if TYPE_CHECKING:
     from quorate.api.credentials.tokens import JsonWebTokens
-    from quorate.api.metrics.exposition import Metrics
+    from quorate.api.metrics.exposition import ApiMetrics
     from quorate.api.metrics.page import Ledger
     from quorate.node.tls.expiry import Expiry
 
@@ -82,27 +82,27 @@ def make_callers(config: Config, ring: Ring, tokens: JsonWebTokens | None) -> Ca
     return Callers(ring, tokens, config.auth_token_ttl)
 
 
-def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
+def make_calls(config: Config, ring: Ring, watches: Watches) -> NodeCalls:
     """Collect every method that this worker answers."""
     limits = CallLimits(config.max_request_bytes, config.max_txn_ops)
     tokens = make_tokens(config)
     callers = make_callers(config, ring, tokens)
     health = Health(ring)
     quota = Quota(ring)
-    lease = Lease(ring, LeaseIds(time.time_ns() // 1_000_000, lifecycle.worker_number()), quota, callers)
+    lease = LeaseService(ring, LeaseIds(time.time_ns() // 1_000_000, lifecycle.worker_number()), quota, callers)
     progress_s = config.watch_progress_notify_interval / 1000
-    watch = Watch(ring, watches, limits, progress_s, Random(), callers)  # noqa: S311 - no secret
+    watch = WatchService(ring, watches, limits, progress_s, Random(), callers)  # noqa: S311 - no secret
     recipes = Recipes(ring, watches, lease, callers)
-    election = Election(recipes)
-    maintenance = Maintenance(ring, ETCD_VERSION, callers, config.database_path)
-    kv = KV(ring, limits, quota, callers)
+    election = ElectionService(recipes)
+    maintenance = MaintenanceService(ring, ETCD_VERSION, callers, config.database_path)
+    kv = KvService(ring, limits, quota, callers)
     services = (
         kv,
         lease,
-        Lock(recipes),
+        LockService(recipes),
         election,
-        Auth(ring, Passwords(config.hash_cost), tokens),
-        Cluster(ring),
+        AuthService(ring, Passwords(config.hash_cost), tokens),
+        ClusterService(ring),
         maintenance,
         health,
     )
@@ -112,7 +112,7 @@ def make_calls(config: Config, ring: Ring, watches: Watches) -> Calls:
     streaming = (kv, watch, lease, election, maintenance, health)
     streams = {method: route for service in streaming for method, route in service.streams().items()}
     limiter = Limiter(ring.now, config.run_path / ALLOWANCES_FILE if config.api_workers > 1 else None)
-    return Calls(ring, routes, streams, callers, limiter)
+    return NodeCalls(ring, routes, streams, callers, limiter)
 
 
 def make_tokens(config: Config) -> JsonWebTokens | None:
@@ -146,16 +146,18 @@ def make_watches(ring: Ring) -> Watches:
     return watches
 
 
-def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, expiry: Expiry | None = None) -> Listener:
+def make_listener(
+    config: Config, ring: Ring, calls: NodeCalls, watches: Watches, expiry: Expiry | None = None
+) -> Listener:
     """Serve the same calls over gRPC and HTTP/1.1."""
 
     @cache
-    def metrics() -> Metrics:
-        from quorate.api.metrics.exposition import CallMetrics, ClientMetrics, Metrics, ProbeMetrics, WatchMetrics
+    def metrics() -> ApiMetrics:
+        from quorate.api.metrics.exposition import ApiMetrics, CallMetrics, ClientMetrics, ProbeMetrics, WatchMetrics
 
         collectors = CallMetrics(calls.tallies, server.traffic), ProbeMetrics(outcomes), WatchMetrics(watches)
         of_clients = ClientMetrics(server.clients, calls.limiter)
-        return Metrics(feature_states(config.feature_gates), *collectors, of_clients, expiry=expiry)
+        return ApiMetrics(feature_states(config.feature_gates), *collectors, of_clients, expiry=expiry)
 
     outcomes = Outcomes()
     server = GrpcServer(calls, limits_of(config))
@@ -236,7 +238,7 @@ def make_listener(config: Config, ring: Ring, calls: Calls, watches: Watches, ex
     return Listener(server, HttpServer(front), HttpServer(MetricsFront(pages)))
 
 
-def warn_of_v2(ring: Ring, calls: Calls) -> None:
+def warn_of_v2(ring: Ring, calls: NodeCalls) -> None:
     """Log one line as soon as authentication is enabled."""
     if calls.callers.state.enabled:
         log.warn("authentication does not cover /v2, which shares the quota; restrict its guests or drop --enable-v2")
@@ -250,7 +252,7 @@ def names_of(config: Config) -> list[str]:
     return [socket.gethostname(), *(urlsplit(url).hostname or "" for url in urls)]
 
 
-def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) -> Callable[[], Awaitable[str]]:
+def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], ApiMetrics]) -> Callable[[], Awaitable[str]]:
     """Create the source of the page /metrics. The metrics library is loaded at the first scrape."""
     ledger: Ledger | None = None
     program = scoreboard.program_of("api", lifecycle.worker_number())
@@ -263,7 +265,7 @@ def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) 
         starts = scoreboard.starts()
         if starts and ledger is None:  # without a scoreboard, restarts are not noticed
             ledger = page.Ledger(config.run_path / LEDGER_FILE)
-        own = Report(metrics().text(), program, starts.get(program, 0))
+        own = MetricsReport(metrics().text(), program, starts.get(program, 0))
         text = page.merge([own, *others], ledger) + page.restarts(starts)
         if config.backup_to:
             from quorate.api import backups
@@ -274,9 +276,9 @@ def make_scrape(config: Config, node: ThisNode, metrics: Callable[[], Metrics]) 
     return scrape
 
 
-def limits_of(config: Config) -> Limits:
+def limits_of(config: Config) -> ConnectionLimits:
     """The settings that concern a connection."""
-    return Limits(
+    return ConnectionLimits(
         message_bytes_max=config.max_request_bytes + GRPC_OVERHEAD_BYTES,
         concurrent_streams_max=config.max_concurrent_streams,
         ping_min_time_s=config.grpc_keepalive_min_time / 1000,

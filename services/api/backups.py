@@ -9,7 +9,7 @@ from pathlib import Path
 
 from quorate.api.calls.node_view import NodeView
 from quorate.doctor.backup import of_backup
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 from quorate.node.places import MEMBER_SOCKET
 from quorate.proto import rpc_pb2
 from quorate.wire.errors import CallFailed
@@ -34,7 +34,7 @@ def serve_confirmations(run_path: Path, node: NodeView) -> None:
 
 def metrics(run_path: Path) -> str:
     """The state of the backup as Prometheus text. The age grows also while the backup process is silent."""
-    state = State.load(run_path)
+    state = BackupState.load(run_path)
     age_s = state.age_s(run_path)
     gauges = (
         ("age_seconds", "Seconds of changes that the backup may lack.", round(age_s, 1)),

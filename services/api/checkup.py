@@ -21,7 +21,7 @@ from quorate.api.calls.node_view import NodeView
 from quorate.doctor import backup, member, samples
 from quorate.doctor.findings import Answer, Finding
 from quorate.doctor.samples import Samples
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 from quorate.node.disk import quarantine
 from quorate.node.metrics import render
 from quorate.node.places import RENDERED_FILE
@@ -65,7 +65,7 @@ class Machine:
     free_bytes: int | None = None
     has_quarantine: bool = False
     certificates: str = ""  # metrics of the client port
-    backup_state: State | None = None
+    backup_state: BackupState | None = None
     backup_age_s: float = 0.0
 
 
@@ -198,7 +198,7 @@ def _machine(config: Config | None) -> Machine:
 
         machine.certificates = render(expiry.Expiry("client", policy.client_side(config)).collect())
     if config.backup_to:
-        machine.backup_state = State.load(config.run_path)
+        machine.backup_state = BackupState.load(config.run_path)
         machine.backup_age_s = machine.backup_state.age_s(config.run_path)
     return machine
 
@@ -215,7 +215,7 @@ def _descriptor_share(text: str) -> float:
     return figures.get("process_open_fds", 0) / (figures.get("process_max_fds") or inf)
 
 
-def _settings(config: Config, state: State | None) -> dict[str, str]:
+def _settings(config: Config, state: BackupState | None) -> dict[str, str]:
     """The settings that commands for this member need. Paths are absolute."""
     paths = {name: getattr(config, name) for name in ("data_dir", "wal_dir", "backup_to", "backup_key_file")}
     found = {name: path if "://" in path else os.path.abspath(path) for name, path in paths.items() if path}  # noqa: PTH100 - no lookup on the disk

@@ -15,9 +15,9 @@ from quorate.backup import api_link, catalog
 from quorate.backup.archive import Archive, full_name
 from quorate.backup.jobs import in_background
 from quorate.backup.shipping.observer import CONFIRM_S, Observer
-from quorate.backup.shipping.shipper import Refused, Shipper, Surroundings
+from quorate.backup.shipping.shipper import BackupRefused, Shipper, Surroundings
 from quorate.backup.shipping.verifier import Verifier
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 from quorate.node.process import lifecycle, scoreboard
 from quorate.node.settings.config import Config
 from quorate.storage.backup.sender import NICENESS
@@ -37,7 +37,7 @@ def main(config: Config) -> None:
     try:
         archive = Archive.of(config)
     except ValueError as error:  # the key file has changed since the node's start
-        State(problem=str(error)).save(config.run_path)
+        BackupState(problem=str(error)).save(config.run_path)
         raise lifecycle.StartAgain(str(error)) from error
     around = Surroundings(partial(api_link.confirm, config.run_path), Random())  # noqa: S311 - no secret
     shipper = Shipper(config, archive, around)
@@ -50,7 +50,7 @@ def main(config: Config) -> None:
     shipping = in_background(partial(ship, shipper, stop))
     confirming = in_background(partial(confirm, shipper.observer, stop))
     serving = in_background(partial(api_link.serve, config.run_path, commands))
-    saved = State()
+    saved = BackupState()
     while not stop.wait(TURN_S):
         scoreboard.beat()
         if (state := replace(shipper.report())).differs_from(saved):
@@ -88,7 +88,7 @@ def made(shipper: Shipper) -> dict[str, Any]:
     future = shipper.request_full()
     if not wait([future], BEGIN_S).done and future.cancel():
         reasons = "another one is running, the target does not answer, or this member reaches no majority"
-        raise Refused(f"the full backup did not begin within {BEGIN_S:g} s: {reasons}")
+        raise BackupRefused(f"the full backup did not begin within {BEGIN_S:g} s: {reasons}")
     first = future.result()
     return {**catalog.state_of(first), "file": full_name(first.history, first.segment)}
 

@@ -11,7 +11,7 @@ from socket import socket
 from typing import Any, Final
 
 from quorate.backup.jobs import in_background
-from quorate.backup.shipping.shipper import Refused
+from quorate.backup.shipping.shipper import BackupRefused
 from quorate.backup.targets import sentence
 from quorate.node import logs
 from quorate.node.places import BACKUP_SOCKET, MEMBER_SOCKET
@@ -64,7 +64,7 @@ def serve(run_path: Path, commands: Commands) -> None:
 def _result(command: Callable[[], dict[str, Any]]) -> dict[str, Any]:
     try:
         return command()
-    except Refused as refusal:
+    except BackupRefused as refusal:
         return {"error": str(refusal)}
     except OSError as error:
         return {"error": sentence(error)}

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.backup import pieces
-from quorate.backup.encryption import MAGIC, Garbled, Keys, WrongKey
+from quorate.backup.encryption import MAGIC, Garbled, Keyring, WrongKey
 from quorate.backup.pieces import Header
 from quorate.backup.targets import Reader, Target, Write, open_target
 from quorate.node.backups import address_of
@@ -41,7 +41,7 @@ class BadFile(Exception):
         self.name = name
 
 
-class Locked(BadFile):
+class KeyMissing(BadFile):
     """The key of an encrypted file is missing."""
 
 
@@ -97,7 +97,7 @@ def full_name(history: str, segment: str) -> str:
 class Archive:
     """Reads and writes the files. OSError if the target fails; BadFile for a file that is missing or damaged."""
 
-    def __init__(self, target: Target, keys: Keys) -> None:
+    def __init__(self, target: Target, keys: Keyring) -> None:
         self.target = target
         self.keys = keys
         self._sealed: tuple[Header, bytes] | None = None  # the piece whose write has failed
@@ -106,7 +106,7 @@ class Archive:
     def of(cls, config: Config) -> Archive:
         """The archive of a node. ValueError for an unusable key file."""
         target = open_target(address_of(config.backup_to), Path(config.data_dir))
-        return cls(target, Keys(Path(config.backup_key_file) if config.backup_key_file else None))
+        return cls(target, Keyring(Path(config.backup_key_file) if config.backup_key_file else None))
 
     def histories(self) -> list[str]:
         return sorted(filter(_HISTORY.fullmatch, self.target.names(ROOT)))
@@ -161,7 +161,7 @@ class Archive:
         except PermissionError as error:
             raise BadFile(name, f"cannot be read: {error.strerror}") from None
         except WrongKey as error:
-            raise Locked(name, str(error)) from None
+            raise KeyMissing(name, str(error)) from None
         except Garbled as error:
             raise BadFile(name, f"is damaged: {error}") from None
 
@@ -229,14 +229,14 @@ class Archive:
     def base(self, head: Header) -> Base | None:
         """None unless a full backup and all pieces from there to `head` are listed. Reads only each piece 0.
 
-        Locked if the way is encrypted and there is no key at all: plain text must not follow.
+        KeyMissing if the way is encrypted and there is no key at all: plain text must not follow.
         """
         history, segment, number, depth = head.history, head.segment, head.number, 0
         while segment and set(self.numbers(history, segment)).issuperset(range(number + 1)):
             try:
                 first = self.header(history, segment, 0)
             except BadFile as error:
-                if isinstance(error, Locked) and not self.keys.public:
+                if isinstance(error, KeyMissing) and not self.keys.public:
                     raise
                 break
             if (size_bytes := self.full_bytes(history, segment)) is not None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from quorate.backup.archive import Archive, BadFile, Locked, cluster_of, full_name, piece_name
+from quorate.backup.archive import Archive, BadFile, KeyMissing, cluster_of, full_name, piece_name
 from quorate.backup.pieces import Header
 
 
@@ -52,7 +52,7 @@ class Segment:
             segment, last = segment.parent, segment.first.parent_number
 
 
-class History:
+class HistoryCatalog:
     """The catalog of one history. `bad` has the sentences about unusable files, by their names."""
 
     def __init__(self, archive: Archive, name: str, bad: Mapping[str, str]) -> None:
@@ -179,7 +179,7 @@ class History:
         try:
             return self._archive.header(self.name, segment, number)
         except BadFile as error:
-            self.is_locked |= isinstance(error, Locked)
+            self.is_locked |= isinstance(error, KeyMissing)
             self._bad[error.name] = self._note(str(error))
             return None
 
@@ -193,9 +193,9 @@ class History:
         return fault
 
 
-def histories(archive: Archive, bad: Mapping[str, str]) -> list[History]:
+def histories(archive: Archive, bad: Mapping[str, str]) -> list[HistoryCatalog]:
     """The histories that have any piece, the one that began first at the front."""
-    found = [History(archive, name, bad) for name in archive.histories()]
+    found = [HistoryCatalog(archive, name, bad) for name in archive.histories()]
     kept = [history for history in found if history.segments or history.obstacles()]
     return sorted(kept, key=lambda history: min((first.time_ms for first, _ in history.spans()), default=0))
 

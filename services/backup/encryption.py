@@ -21,7 +21,7 @@ class Garbled(Exception):
     """An encrypted file was changed or cut short."""
 
 
-class Keys:
+class Keyring:
     """The keys of a key file, or none. The first one encrypts; all decrypt. ValueError for an unusable file."""
 
     def __init__(self, file: Path | None = None) -> None:

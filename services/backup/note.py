@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from quorate.backup.archive import Archive, cluster_of
-from quorate.backup.catalog import History
-from quorate.backup.encryption import Keys
+from quorate.backup.catalog import HistoryCatalog
+from quorate.backup.encryption import Keyring
 from quorate.backup.pieces import Header
 from quorate.backup.targets import open_target
 from quorate.node import text_files
@@ -44,11 +44,11 @@ class Note:
         OSError, and ValueError for an unusable place or key file.
         """
         check_packages(address := address_of(self.place))
-        archive = Archive(open_target(address), Keys(Path(self.key_file) if self.key_file else None))
+        archive = Archive(open_target(address), Keyring(Path(self.key_file) if self.key_file else None))
         names = (
             [self.history] if self.history else [each for each in archive.histories() if cluster_of(each) == cluster_id]
         )
-        ends = [last for _, last in History(archive, names[0], {}).spans()] if len(names) == 1 else []
+        ends = [last for _, last in HistoryCatalog(archive, names[0], {}).spans()] if len(names) == 1 else []
         return max(ends, key=lambda last: last.position.applied_index, default=None)
 
     def save(self, member_path: Path) -> None:

@@ -20,7 +20,7 @@ import boto3
 from botocore.config import Config
 
 from quorate.node.backups import S3 as SCHEME
-from quorate.node.backups import Bucket
+from quorate.node.backups import S3Place
 from quorate.wire import system
 
 PART_BYTES: Final = 16 << 20  # of an upload in parts; S3 allows 10,000 of them
@@ -76,7 +76,7 @@ class _Failure(OSError):
 class S3:
     """Implements `targets.Target`."""
 
-    def __init__(self, bucket: Bucket) -> None:
+    def __init__(self, bucket: S3Place) -> None:
         self._bucket = bucket
         self._server = _Server(bucket.name)
         self._deletes_batches = True

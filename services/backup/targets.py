@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
-from quorate.node.backups import Bucket
+from quorate.node.backups import S3Place
 from quorate.node.disk.directories import sync_directory
 
 RESERVE_BYTES: Final = 1 << 30  # left free on the member's own disk, or a tenth of a small disk
@@ -58,7 +58,7 @@ class Target(Protocol):
         """The file on this machine, if the target is there."""
 
 
-def open_target(address: Path | Bucket, data_dir: Path | None = None) -> Target:
+def open_target(address: Path | S3Place, data_dir: Path | None = None) -> Target:
     """`data_dir` names a disk that the target must not fill."""
     if isinstance(address, Path):
         return Directory(address, data_dir)

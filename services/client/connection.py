@@ -18,7 +18,7 @@ from quorate.client.errors import OutcomeUnknownError as OutcomeUnknownError
 from quorate.client.methods import A, Method, Q
 from quorate.client.tls import TlsFiles
 from quorate.client.transport import attempts
-from quorate.client.transport.attempts import Request
+from quorate.client.transport.attempts import UnaryRequest
 from quorate.client.transport.channel import Call
 from quorate.client.transport.pool import FOREVER, Pool, seconds_until
 from quorate.proto import rpc_pb2 as rpc
@@ -166,7 +166,7 @@ class Connection:
         return pool
 
     async def _send(self, method: Method[Q, A], body: bytes, metadata: Metadata, deadline: float) -> A:
-        request = Request(method.path, body, metadata, method.is_stream)
+        request = UnaryRequest(method.path, body, metadata, method.is_stream)
         attempt = attempts.read if method.is_read else attempts.write
         try:
             return method.decode(await attempt(self._pool(), request, deadline))

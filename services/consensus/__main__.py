@@ -18,7 +18,7 @@ from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.member import Host, LocalMember
 from quorate.consensus.members.membership import Membership, known_membership
-from quorate.consensus.metrics import Metrics
+from quorate.consensus.metrics import ConsensusMetrics
 from quorate.consensus.peers.connections import Contexts, listen
 from quorate.consensus.peers.handshake import REMOVED_TEXT
 from quorate.consensus.peers.port import ClientCalls, Handlers, PeerPort
@@ -100,7 +100,7 @@ class Process:
         return traffic_json(self._peers, self.round_trips, driver.intake.received_appends, driver.wal.syncs)
 
     def _read_metrics(self) -> bytes:
-        return Metrics(self.member, self._peers, self._receiver, self.round_trips, self._expiry).render()
+        return ConsensusMetrics(self.member, self._peers, self._receiver, self.round_trips, self._expiry).render()
 
 
 async def main(config: Config) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable, MutableSequence
 from typing import NamedTuple
 
 from quorate.consensus.cluster.attributes import AttributePublisher, Gate
-from quorate.consensus.cluster.calls import Calls, Reports
+from quorate.consensus.cluster.calls import ClusterCalls, Reports
 from quorate.consensus.cluster.handover import Facts, Fitness, Resignation
 from quorate.consensus.cluster.inquiries import Inquiries
 from quorate.consensus.cluster.workers import Workers
@@ -92,7 +92,7 @@ class LocalMember:
         rules = Rules(config.strict_reconfig_check, config.max_learners)
         reports = Reports(lambda: stream.applied_index, self._problems, host.traffic, driver.snapshots.send)
         self.gate = Gate(replica)
-        self.calls = Calls(replica, rules, self.gate, driver.reads, driver.direct_reads, reports)
+        self.calls = ClusterCalls(replica, rules, self.gate, driver.reads, driver.direct_reads, reports)
         self._workers = Workers(replica, endpoint)
         self.inquiries = Inquiries(loop, replica, stream.channel, self.calls.perform, driver.membership_currency)
         self.replacing = Replacing(loop, replica, self.calls)

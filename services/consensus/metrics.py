@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 DIALLED_S: Final = 3 * RETRY_S_MAX  # a member that has just returned is dialled again within this time
 
 
-class Metrics:
+class ConsensusMetrics:
     """Collects metrics from the parts of a running member."""
 
     def __init__(

@@ -148,7 +148,7 @@ class _DashKeeper(Command):
         return rest
 
 
-class Group(_ShortHelp, cobra.Group):
+class CommandGroup(_ShortHelp, cobra.CobraGroup):
     """A group of commands with the global flags."""
 
     def __init__(self, *args: Any, **rest: Any) -> None:
@@ -176,7 +176,7 @@ class Group(_ShortHelp, cobra.Group):
         return name
 
 
-class LazyGroup(Group):
+class LazyGroup(CommandGroup):
     """Commands that are imported at their first use: heading -> name -> (`module:attribute`, one line of help)."""
 
     def __init__(self, *args: Any, sections: Mapping[str, Mapping[str, tuple[str, str]]], **rest: Any) -> None:
@@ -208,7 +208,7 @@ class FileCommand(cobra.Command):
         self.params += FILE_GLOBAL
 
 
-class FileGroup(FileCommand, cobra.Group):
+class FileGroup(FileCommand, cobra.CobraGroup):
     """A group of such commands."""
 
     command_class = FileCommand

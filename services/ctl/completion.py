@@ -4,7 +4,7 @@ from typing import Final
 
 import click
 
-from quorate.ctl.commands import PROGRAM, FileCommand, Group, command
+from quorate.ctl.commands import PROGRAM, CommandGroup, FileCommand, command
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
 
@@ -35,7 +35,7 @@ def script(shell: str, cli: click.Command, program: str) -> str:
     return kind(cli, {}, program, f"_{variable}_COMPLETE").source()
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def completion() -> None:
     """Write a script that completes commands in a shell; source it."""
 

@@ -9,7 +9,7 @@ from quorate.discovery.registry import DiscoveryFailed
 from quorate.node import logs, srv
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
-from quorate.node.srv import NoRecords, Target
+from quorate.node.srv import NoRecords, SrvRecord
 
 log = logs.named("discovery")
 
@@ -62,7 +62,7 @@ def _service(secure: bool, config: Config) -> str:
     return f"{srv.MEMBERS}{'-ssl' if secure else ''}{suffix}"
 
 
-def _mismatch(record: Target, service: str, url: str) -> str:
+def _mismatch(record: SrvRecord, service: str, url: str) -> str:
     return f"bootstrap at {record.url} from DNS for {service} has scheme mismatch with expected peer {url}"
 
 

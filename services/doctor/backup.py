@@ -12,8 +12,8 @@ from typing import Final
 
 from quorate.doctor.findings import Facts, Finding
 from quorate.doctor.shell import quote, remarked, unknown
-from quorate.doctor.survey import Case, Cure, Report, Survey
-from quorate.node.backup_state import State
+from quorate.doctor.survey import Case, Cure, MemberAnswers, Survey
+from quorate.node.backup_state import BackupState
 
 LAG_S: Final = 28.0  # beyond the interval between two pieces; a takeover needs up to eight
 OF_ALL: Final = ("backup-damaged", "backup-lost", "backup-abandoned")  # all members know these from the target
@@ -21,7 +21,7 @@ HIDDEN_REASON: Final = "only root sees the reason"
 HIDDEN_HISTORY: Final = "BACKUP_HISTORY"  # the variable for it in a command
 
 
-def without_names(state: State) -> State:
+def without_names(state: BackupState) -> BackupState:
     """The state for a caller who may not manage the cluster. Errors name paths, buckets and hosts."""
     return replace(
         state,
@@ -33,7 +33,7 @@ def without_names(state: State) -> State:
     )
 
 
-def of_backup(state: State, age_s: float) -> Iterator[Finding]:
+def of_backup(state: BackupState, age_s: float) -> Iterator[Finding]:
     """The faults of the continuous backup."""
     reason = state.problem or "the target or the backup process is slow or does not answer"
     if state.is_locked:
@@ -105,14 +105,14 @@ def compare(survey: Survey) -> Iterator[Finding]:
         yield Finding("note", "backup-separate", text)
 
 
-def newest(survey: Survey) -> tuple[Report, int] | None:
+def newest(survey: Survey) -> tuple[MemberAnswers, int] | None:
     """The member that knows the newest revision of the backup, and that revision; 0 if it is unknown."""
     reports = [report for report in survey.reports if "backup_age_s" in report.status]
     pairs = [(report, int(report.status.get("backup_revision", 0))) for report in reports]
     return max(pairs, key=lambda pair: pair[1], default=None)
 
 
-def restore(report: Report, *flags: str, history: str = "") -> str:
+def restore(report: MemberAnswers, *flags: str, history: str = "") -> str:
     """The command that reads the backup of this member. `flags` are quoted."""
     history = history or report.setting("backup_history")
     named = {"--history": history, "--backup-key-file": report.setting("backup_key_file")}

@@ -15,7 +15,7 @@ from quorate.doctor import backup, cures, histories, samples, space
 from quorate.doctor.findings import Answer, Facts, Finding, has_fault, name_of, worst_first
 from quorate.doctor.member import certificates
 from quorate.doctor.shell import quote, remarked, unknown
-from quorate.doctor.survey import Case, Report, Survey, address
+from quorate.doctor.survey import Case, MemberAnswers, Survey, address
 
 CLOCK_APART_S: Final = 2.0  # the Date header has whole seconds
 JUDGED_HERE: Final = frozenset({"well", "no-leader", "unreached", "peer-url", *space.TYPES})
@@ -116,7 +116,7 @@ def _without_majority(survey: Survey, text: str, facts: Facts) -> Finding:
     return Finding("bad", "no-majority", text, facts, commands)
 
 
-def _founder(survey: Survey, report: Report) -> list[str]:
+def _founder(survey: Survey, report: MemberAnswers) -> list[str]:
     """The flags that make this member the only one of a restored cluster."""
     member = survey.member_of(report)
     if member is None or not member["name"]:
@@ -131,7 +131,7 @@ def _founder(survey: Survey, report: Report) -> list[str]:
     return [quote(f"--{flag}={value}") for flag, value in flags.items()]
 
 
-def _recover(survey: Survey, report: Report) -> str:
+def _recover(survey: Survey, report: MemberAnswers) -> str:
     log = f" --wal-dir {report.word('wal_dir')}" if report.setting("wal_dir") else ""
     return remarked(f"quorateutl recover {report.word('data_dir')}{log}", f"on {survey.name(report)}, only compares")
 
@@ -144,13 +144,13 @@ def _members(survey: Survey) -> Iterator[Finding]:
             yield from _links(survey, member, report)
 
 
-def _views(survey: Survey, member: Answer) -> list[tuple[Report, Answer]]:
+def _views(survey: Survey, member: Answer) -> list[tuple[MemberAnswers, Answer]]:
     """The entry of a member in the list of each other one."""
     others = (report for report in survey.reports if report.id != member["id"])
     return [(report, each) for report in others for each in report.members if each["id"] == member["id"]]
 
 
-def _links(survey: Survey, member: Answer, report: Report) -> Iterator[Finding]:
+def _links(survey: Survey, member: Answer, report: MemberAnswers) -> Iterator[Finding]:
     name, urls, views = name_of(member), ",".join(member["peer_urls"]), _views(survey, member)
     facts: Facts = {"member": name, "urls": urls}
     if by := survey.names([other for other, view in views if view.get("connected") is False]):
@@ -170,7 +170,7 @@ def _links(survey: Survey, member: Answer, report: Report) -> Iterator[Finding]:
         yield Finding("warning", "peer-url", text, facts | {"by": by}, commands)
 
 
-def _reachable(report: Report, member: Answer) -> str:
+def _reachable(report: MemberAnswers, member: Answer) -> str:
     """The URL at which a member listens for peers, with the host of its client URL. Empty if that is uncertain."""
     listening = report.setting("listen_peer_urls")
     if not listening or "," in listening or not member["client_urls"]:

@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import Final
 
 from quorate.doctor.findings import Facts, Finding
-from quorate.doctor.survey import Report, Survey
+from quorate.doctor.survey import MemberAnswers, Survey
 
 CHANGES_IN_FLIGHT_MAX: Final = 1  # Raft changes one member at a time
 COMPARE: Final = "Correct the endpoints, or compare the data of both before you stop or empty either"
@@ -30,13 +30,13 @@ def compare(survey: Survey) -> Iterator[Finding]:
             yield _about(survey, "stranger", report, survey.best, "are not in one cluster, or the first was removed")
 
 
-def _is_led(survey: Survey, report: Report) -> bool:
+def _is_led(survey: Survey, report: MemberAnswers) -> bool:
     """Whether the leader of a follower confirms it. The follower's list may then lag by any number of changes."""
     leaders = (each for each in survey.reports if each.leads and each.id == report.status["leader"] != report.id)
     return any(member["id"] == report.id and member.get("connected") for each in leaders for member in each.members)
 
 
-def _disagree(one: Report, other: Report) -> bool:
+def _disagree(one: MemberAnswers, other: MemberAnswers) -> bool:
     """The term is 0 and the list is empty while a process of the member is down."""
     if one.status["term"] == other.status["term"] != 0 and one.status["leader"] != other.status["leader"]:
         return True
@@ -44,7 +44,7 @@ def _disagree(one: Report, other: Report) -> bool:
     return bool(ours and theirs) and len(ours ^ theirs) > CHANGES_IN_FLIGHT_MAX
 
 
-def _about(survey: Survey, kind: str, one: Report, other: Report, relation: str) -> Finding:
+def _about(survey: Survey, kind: str, one: MemberAnswers, other: MemberAnswers, relation: str) -> Finding:
     facts: Facts = {"member": survey.name(one), "endpoint": one.endpoint, "revision": one.status["revision"]}
     facts |= {"by": survey.name(other), "by_endpoint": other.endpoint, "by_revision": other.status["revision"]}
     both = "{member} at {endpoint} (revision {revision}) and {by} at {by_endpoint} (revision {by_revision})"

@@ -8,14 +8,14 @@ from typing import Final
 from quorate.doctor.findings import Answer, Facts, Finding
 from quorate.doctor.member import QUOTA_SHARE
 from quorate.doctor.shell import remarked, unknown
-from quorate.doctor.survey import Report, Survey
+from quorate.doctor.survey import MemberAnswers, Survey
 
 TYPES: Final = ("no-space", "quota")
 WRITABLE_SHARE: Final = 0.9  # of the quota: with less room the alarm returns at once
 FILE_BYTES_MAX: Final = 3  # for a byte of a record: small records have overhead, and large ones leave gaps in pages
 
 
-def needs_usage(reports: Sequence[Report]) -> bool:
+def needs_usage(reports: Sequence[MemberAnswers]) -> bool:
     """Whether the advice depends on /v1/usage, which reads the whole database."""
     return any(report.has(*TYPES) for report in reports)
 

@@ -12,7 +12,7 @@ from quorate.doctor.shell import Shell, quote, unknown
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class MemberAnswers:
     """The answers of one member."""
 
     endpoint: str
@@ -57,7 +57,7 @@ class Report:
 class Survey:
     """The reports of at least one member, and the reason of each endpoint that gave none."""
 
-    reports: Sequence[Report]
+    reports: Sequence[MemberAnswers]
     failures: Mapping[str, str]
     shell: Shell = field(default_factory=Shell)
     refusing: Set[str] = frozenset()  # endpoints among the failures at which a server answered
@@ -65,10 +65,10 @@ class Survey:
     etcds: Set[str] = frozenset()  # endpoints among the refusing ones whose server lacks /v1
 
     @property
-    def best(self) -> Report:
+    def best(self) -> MemberAnswers:
         """The report with the newest view of the cluster: the leader's, if there is one."""
 
-        def rank(report: Report) -> tuple[bool, bool, bool, bool, int, int]:
+        def rank(report: MemberAnswers) -> tuple[bool, bool, bool, bool, int, int]:
             status, has_addresses = report.status, any(member["peer_urls"] for member in report.members)
             return (
                 "leader" in status,
@@ -102,21 +102,21 @@ class Survey:
         """Whether a server without /v1 answers for a member that no Quorate is connected to."""
         return not member.get("connected") and not self.etcds.isdisjoint(member["client_urls"])
 
-    def report_of(self, member: Answer) -> Report | None:
+    def report_of(self, member: Answer) -> MemberAnswers | None:
         return next((report for report in self.reports if _describes(report, member)), None)
 
-    def member_of(self, report: Report) -> Answer | None:
+    def member_of(self, report: MemberAnswers) -> Answer | None:
         """The entry of a reporting member in the best list."""
         return next((member for member in self.best.members if _describes(report, member)), None)
 
-    def name(self, report: Report) -> str:
+    def name(self, report: MemberAnswers) -> str:
         member = self.member_of(report)
         return str(report.status["name"] or (name_of(member) if member else report.id or report.endpoint))
 
-    def names(self, reports: Sequence[Report]) -> str:
+    def names(self, reports: Sequence[MemberAnswers]) -> str:
         return ", ".join(sorted(map(self.name, reports)))
 
-    def ctl(self, *words: str, at: Report | None = None) -> str:
+    def ctl(self, *words: str, at: MemberAnswers | None = None) -> str:
         return self._shell.ctl((at or self.best).endpoint, *words)
 
     def join(self, *flags: str) -> str:
@@ -130,7 +130,7 @@ class Survey:
         return self.shell.as_root() if self.best.status.get("may_manage") is False else self.shell
 
 
-def _describes(report: Report, member: Answer) -> bool:
+def _describes(report: MemberAnswers, member: Answer) -> bool:
     if report.id:
         return bool(report.id == member["id"])
     return address(report.endpoint) in map(address, member["client_urls"])
@@ -144,14 +144,14 @@ class Case(NamedTuple):
     """A finding of one member, for the function that writes its commands."""
 
     survey: Survey
-    report: Report
+    report: MemberAnswers
     facts: Facts
 
 
 Cure = Callable[[Case], list[str]]
 
 
-class Source(Protocol):
+class MemberPort(Protocol):
     """The client port of one member."""
 
     def get(self, path: str) -> Answer:
@@ -165,7 +165,7 @@ class Foreign(Exception):
     """Another program answers at an endpoint."""
 
 
-def read_report(source: Source, endpoint: str) -> Report:
+def read_report(source: MemberPort, endpoint: str) -> MemberAnswers:
     """Ask one member. Raises Foreign, and the errors of the source."""
     status, members = source.get("/status"), source.get("/members").get("members")
     if members is None or "findings" not in status:
@@ -173,4 +173,4 @@ def read_report(source: Source, endpoint: str) -> Report:
     before = time.time()
     metrics, date = source.metrics(endpoint)
     clock_s = None if date is None else (date - time.time(), date + 1 - before)
-    return Report(endpoint, status, members, metrics, clock_s)
+    return MemberAnswers(endpoint, status, members, metrics, clock_s)

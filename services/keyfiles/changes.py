@@ -17,7 +17,7 @@ from typing import Final, Literal, NamedTuple, Protocol
 
 from quorate.keyfiles import bulk
 from quorate.keyfiles.documents import BadFile
-from quorate.keyfiles.reading import Entry, KeyFile, shown
+from quorate.keyfiles.reading import FileEntry, KeyFile, shown
 from quorate.proto.kv_pb2 import KeyValue
 from quorate.proto.rpc_pb2 import RangeRequest, RequestOp, TxnRequest, TxnResponse
 from quorate.wire.errors import COMPACTED, Code
@@ -51,7 +51,7 @@ class Overtaken(Exception):
         super().__init__(f"somebody else changed {shown(key)} during the import")
 
 
-class Keys(Protocol):
+class KeyStore(Protocol):
     """The store, with the rights of the importing user. Its own errors pass through; a refused size is TooLarge."""
 
     writes_max: int  # keys in a transaction
@@ -73,11 +73,11 @@ class Keys(Protocol):
         """A function that is told the number of further finished steps."""
 
 
-class Change(NamedTuple):
+class KeyWrite(NamedTuple):
     """One key to write, or without an entry to delete."""
 
     key: bytes
-    entry: Entry | None
+    entry: FileEntry | None
     mod_revision: int  # at the comparison; 0 if the key did not exist
 
     @property
@@ -94,7 +94,7 @@ class Change(NamedTuple):
 class Plan:
     """The differences between a file and the store."""
 
-    changes: list[Change] = field(default_factory=list)
+    changes: list[KeyWrite] = field(default_factory=list)
     revision: int = 0  # of the comparison
     unchanged: int = 0
     leased: int = 0  # keys that are left out because of a lease, in the file or in the store
@@ -112,24 +112,24 @@ class Plan:
         return self.written[0] - 1 if self.written else self.revision
 
 
-async def compare(keys: Keys, file: KeyFile, prune: bytes | None, leased: bool) -> Plan:
+async def compare(keys: KeyStore, file: KeyFile, prune: bytes | None, leased: bool) -> Plan:
     """Compare a file with the store. Other keys below `prune` are to be deleted. Keys on leases count if `leased`."""
     plan, missing = Plan(), dict(file.entries)
 
-    def note(key: bytes, entry: Entry | None, pair: KeyValue | None) -> None:
+    def note(key: bytes, entry: FileEntry | None, pair: KeyValue | None) -> None:
         if not leased and ((entry and entry.is_leased) or (pair and pair.lease)):
             plan.leased += 1
         elif entry and pair and entry.value == pair.value and not pair.lease:
             plan.unchanged += 1
         else:
-            plan.changes.append(Change(key, entry, pair.mod_revision if pair else 0))
+            plan.changes.append(KeyWrite(key, entry, pair.mod_revision if pair else 0))
             if pair:
                 plan.replaced_bytes += len(pair.value)
                 plan.replaces_leased |= pair.lease != 0
 
     if prune is None:  # reading only the file's keys needs no permission for others
         with keys.progress("Comparing", len(missing)) as advance:
-            for batch in batches((Change(key, entry, 0) for key, entry in file.entries.items()), keys.reads_max):
+            for batch in batches((KeyWrite(key, entry, 0) for key, entry in file.entries.items()), keys.reads_max):
                 with _naming_line(batch):
                     pairs, plan.revision = await _stored(keys, batch, plan.revision)
                 for pair in pairs:
@@ -149,7 +149,7 @@ async def compare(keys: Keys, file: KeyFile, prune: bytes | None, leased: bool) 
     return plan
 
 
-async def changed_since(keys: Keys, plan: Plan, revision: int) -> tuple[list[Change], list[Change]]:
+async def changed_since(keys: KeyStore, plan: Plan, revision: int) -> tuple[list[KeyWrite], list[KeyWrite]]:
     """The changes whose keys were written or deleted after a revision, and those for which a compaction hides it."""
     found = [change for change in plan.changes if change.mod_revision > revision]
     added = [change for change in plan.changes if not change.mod_revision and revision < plan.revision]
@@ -157,7 +157,7 @@ async def changed_since(keys: Keys, plan: Plan, revision: int) -> tuple[list[Cha
         for batch in batches(added, keys.writes_max):
             try:
                 pairs, _ = await _stored(keys, batch, revision, keys_only=True)
-            except Exception as error:  # each kind of `Keys` has errors of its own, but all have etcd's text
+            except Exception as error:  # each kind of `KeyStore` has errors of its own, but all have etcd's text
                 if COMPACTED.text not in str(error):
                     raise
                 return found, added
@@ -167,7 +167,7 @@ async def changed_since(keys: Keys, plan: Plan, revision: int) -> tuple[list[Cha
     return found, []
 
 
-async def review(keys: Keys, file: KeyFile, plan: Plan, newer: Newer | None) -> None:
+async def review(keys: KeyStore, file: KeyFile, plan: Plan, newer: Newer | None) -> None:
     """Find the newer keys, drop their changes if they are to be kept, and warn of all that the file may not mean."""
     plan.warnings += file.warnings
     found, hidden = await changed_since(keys, plan, file.revision) if file.revision else ([], [])
@@ -204,21 +204,21 @@ def check_newer(plan: Plan, flag: str) -> None:
         raise Outdated(f"these keys were written after the file was made: {_listed(lost)}; {cure}")
 
 
-def _lost(plan: Plan) -> list[Change]:
+def _lost(plan: Plan) -> list[KeyWrite]:
     return [change for change in plan.changes if change.mod_revision and change.key in plan.newer]
 
 
-def _listed(changes: Sequence[Change]) -> str:
+def _listed(changes: Sequence[KeyWrite]) -> str:
     more = f" and {len(changes) - NAMED_MAX} more" if len(changes) > NAMED_MAX else ""
     return ", ".join(shown(change.key) for change in changes[:NAMED_MAX]) + more
 
 
-def batches(changes: Iterable[Change], ops_max: int) -> Iterator[list[Change]]:
+def batches(changes: Iterable[KeyWrite], ops_max: int) -> Iterator[list[KeyWrite]]:
     """Split changes into transactions. A change above the limit of bytes has one of its own."""
     return bulk.batches(changes, lambda change: change.size, ops_max, TXN_BYTES)
 
 
-async def dry_run(keys: Keys, all_batches: Sequence[list[Change]], has_user: bool) -> None:
+async def dry_run(keys: KeyStore, all_batches: Sequence[list[KeyWrite]], has_user: bool) -> None:
     """Raise what would stop the import halfway: a request that is too large, or a missing permission."""
     if len(all_batches) < 2:  # one transaction is whole by itself
         return
@@ -233,7 +233,7 @@ async def dry_run(keys: Keys, all_batches: Sequence[list[Change]], has_user: boo
             advance(1)
 
 
-async def write(keys: Keys, plan: Plan, all_batches: Sequence[list[Change]]) -> None:
+async def write(keys: KeyStore, plan: Plan, all_batches: Sequence[list[KeyWrite]]) -> None:
     """Write all transactions. After Overtaken or any other error, the plan says how far the import came."""
     with keys.progress("Importing", len(plan.changes)) as advance:
         for batch in all_batches:
@@ -249,7 +249,7 @@ async def write(keys: Keys, plan: Plan, all_batches: Sequence[list[Change]]) -> 
 
 
 async def _stored(
-    keys: Keys, batch: list[Change], revision: int, keys_only: bool = False
+    keys: KeyStore, batch: list[KeyWrite], revision: int, keys_only: bool = False
 ) -> tuple[list[KeyValue], int]:
     """The pairs of those keys that exist at a revision, and that revision. 0 is the current one."""
     reads = (RangeRequest(key=change.key, revision=revision, keys_only=keys_only) for change in batch)
@@ -257,7 +257,7 @@ async def _stored(
     return [pair for one in answer.responses for pair in one.response_range.kvs], revision or answer.header.revision
 
 
-def _transaction(batch: list[Change], with_values: bool) -> TxnRequest:
+def _transaction(batch: list[KeyWrite], with_values: bool) -> TxnRequest:
     return bulk.guarded(
         bulk.Write(key, None if entry is None else entry.value if with_values else b"", mod_revision)
         for key, entry, mod_revision in batch
@@ -265,7 +265,7 @@ def _transaction(batch: list[Change], with_values: bool) -> TxnRequest:
 
 
 @contextmanager
-def _naming_line(batch: list[Change]) -> Iterator[None]:
+def _naming_line(batch: list[KeyWrite]) -> Iterator[None]:
     """Turn the refusal of a request's size into BadFile for its largest entry."""
     try:
         yield

@@ -36,7 +36,7 @@ class CannotPrune(Exception):
     """The file does not say which keys are to be deleted."""
 
 
-class Entry(NamedTuple):
+class FileEntry(NamedTuple):
     """The value of a key in a file."""
 
     value: bytes
@@ -48,7 +48,7 @@ class Entry(NamedTuple):
 class KeyFile:
     """The content of a file."""
 
-    entries: dict[bytes, Entry] = field(default_factory=dict)
+    entries: dict[bytes, FileEntry] = field(default_factory=dict)
     prefix: bytes | None = None  # the file claims to have all keys below it
     revision: int = 0  # of the store when the file was made; 0 if it is unknown
     stated_revision: int = 0  # in its head; a different `revision` is an estimate from its keys
@@ -59,7 +59,7 @@ class KeyFile:
     has_values: bool = False  # of etcdctl, which leaves out empty values
     size_bytes: int = 0  # of all keys and values as they were read; aliases of YAML can make it exceed the file's
 
-    def add(self, key: bytes, entry: Entry) -> None:
+    def add(self, key: bytes, entry: FileEntry) -> None:
         """BadFile if the key is empty or has another value already."""
         if not key:
             raise BadFile(entry.line, "the key is empty")
@@ -141,7 +141,7 @@ def steps(file: KeyFile, text: str, suffix: str = "") -> Iterator[int]:
             key = _joined(part)
             if isinstance(part.value, list | dict):
                 raise BadFile(part.line, f"the value of {shown(key)} is a list or a map, not a text: put it in quotes")
-            file.add(key, Entry(_bytes(part.line, "value", part.value), part.line))
+            file.add(key, FileEntry(_bytes(part.line, "value", part.value), part.line))
             if part.inner and not file.warnings:
                 file.warnings.append(f"Nested names are joined with /, as in {shown(key)}.")
             yield len(file.entries)
@@ -197,7 +197,7 @@ def _add_own(file: KeyFile, part: Part) -> bytes:
     is_answer = isinstance(part.value, dict) and "encoding" in part.value
     fields = _as_exported(part) if is_answer else _fields(part, OWN_FIELDS)
     key, value = _either(part.line, fields, "key"), _either(part.line, fields, "value")
-    file.add(key, Entry(value, part.line, _is_set(fields, "lease")))
+    file.add(key, FileEntry(value, part.line, _is_set(fields, "lease")))
     file.revision = max(file.revision, _number(part.line, "mod_revision", fields.get("mod_revision")))
     return key
 
@@ -223,7 +223,7 @@ def _add_of_etcd(file: KeyFile, part: Part) -> None:
     if not file.warnings and _is_typed(fields.get("value"), value):  # a program may have stored just these bytes
         file.warnings.append(f"The value in line {part.line} looks like plain text, but is decoded as base64.")
     file.has_values |= "value" in fields
-    file.add(key, Entry(value, part.line, _is_set(fields, "lease")))
+    file.add(key, FileEntry(value, part.line, _is_set(fields, "lease")))
     file.revision = max(file.revision, _number(part.line, "mod_revision", fields.get("mod_revision")))
     if part.name is None and "value" not in fields:  # without the head, `_read_etcd_head` does not check this
         raise BadFile(part.line, 'the value is missing; was it made with --keys-only? Write "" for an empty one')
@@ -236,7 +236,7 @@ def _add_of_consul(file: KeyFile, part: Part) -> None:
     elif _is_typed(fields.get("value"), value := _decoded(part.line, "value", fields.get("value") or "")):
         cure = "delete `flags` if it is text, or call it `value_base64`"
         raise BadFile(part.line, f"the value looks like plain text, but Consul's values are base64: {cure}")
-    file.add(_bytes(part.line, "key", fields.get("key")), Entry(value, part.line, _is_set(fields, "session")))
+    file.add(_bytes(part.line, "key", fields.get("key")), FileEntry(value, part.line, _is_set(fields, "session")))
     file.flagged += _is_set(fields, "flags")
 
 

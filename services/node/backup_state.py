@@ -16,7 +16,7 @@ SAVED_S: Final = 1.0  # between two reports that differ only in their time
 
 
 @dataclass(slots=True)
-class State:
+class BackupState:
     """The backup as one member knows it."""
 
     covered_at: float | None = None  # on the monotonic clock: all that the member had then can be restored
@@ -36,7 +36,7 @@ class State:
     abandoned_revision: int = 0
 
     @classmethod
-    def load(cls, run_path: Path) -> State:
+    def load(cls, run_path: Path) -> BackupState:
         """The last report of this node's backup process; an empty one if there is none."""
         with suppress(OSError, ValueError, TypeError):
             return cls(**json.loads((run_path / BACKUP_STATE_FILE).read_bytes()))
@@ -46,7 +46,7 @@ class State:
         with suppress(OSError):  # the age then grows, which raises the alert
             text_files.replace(run_path / BACKUP_STATE_FILE, json.dumps(asdict(self)))
 
-    def differs_from(self, saved: State) -> bool:
+    def differs_from(self, saved: BackupState) -> bool:
         """Whether this report is worth saving over another."""
         is_later = abs((self.covered_at or 0.0) - (saved.covered_at or 0.0)) >= SAVED_S
         return is_later or replace(self, covered_at=saved.covered_at) != saved

@@ -28,14 +28,14 @@ _FORMS: Final = "write a directory or s3://BUCKET/PREFIX"
 _NEW_KEY: Final = "make a key file with `age-keygen -o FILE`"
 
 
-class Bucket(NamedTuple):
+class S3Place(NamedTuple):
     """A place in an S3 bucket. `prefix` is empty or ends with a slash."""
 
     name: str
     prefix: str
 
 
-def address_of(text: str) -> Path | Bucket:
+def address_of(text: str) -> Path | S3Place:
     """The place that a text names. ValueError with a sentence that does not repeat the text, which may hold keys."""
     if text.lower().startswith(S3):
         name, _, prefix = text[len(S3) :].partition("/")
@@ -43,7 +43,7 @@ def address_of(text: str) -> Path | Bucket:
             raise ValueError("an S3 address holds no keys or options: set AWS_ACCESS_KEY_ID and the other variables")
         if not _BUCKET.fullmatch(name):
             raise ValueError("s3:// has to be followed by a bucket's name; another server is set by AWS_ENDPOINT_URL")
-        return Bucket(name, "".join(f"{part}/" for part in prefix.split("/") if part))
+        return S3Place(name, "".join(f"{part}/" for part in prefix.split("/") if part))
     if text.lower().startswith("file:///"):
         return Path(text[len("file://") :]).absolute()
     if scheme := _SCHEME.match(text):
@@ -62,9 +62,9 @@ def address_of(text: str) -> Path | Bucket:
     return Path(text).absolute()
 
 
-def check_packages(address: Path | Bucket) -> None:
+def check_packages(address: Path | S3Place) -> None:
     """ValueError if the address needs a package that is not installed."""
-    if isinstance(address, Bucket) and find_spec("boto3") is None:
+    if isinstance(address, S3Place) and find_spec("boto3") is None:
         raise ValueError("S3 needs a further package: pip install boto3")
 
 

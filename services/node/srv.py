@@ -27,7 +27,7 @@ class NoRecords(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class SrvRecord:
     """One record."""
 
     host: str  # without the final dot
@@ -45,7 +45,7 @@ class Target:
         return f"{self.scheme}://{self.host}:{self.port}"
 
 
-def lookup(service: str, domain: str, *, secure: bool, suffix: str = "") -> list[Target]:
+def lookup(service: str, domain: str, *, secure: bool, suffix: str = "") -> list[SrvRecord]:
     """The records of one service in the order in which to try them; NoRecords if there is none. Blocks."""
     name = f"_{service}{'-ssl' if secure else ''}{f'-{suffix}' if suffix else ''}._tcp.{domain}"
     try:
@@ -55,7 +55,7 @@ def lookup(service: str, domain: str, *, secure: bool, suffix: str = "") -> list
         raise NoRecords(f"lookup {name}: {error}") from None
     ordered = sorted(answers, key=lambda record: (record.priority, -record.weight))
     targets = [
-        Target(record.target.to_text(omit_final_dot=True), record.port, record.priority, record.weight, secure)
+        SrvRecord(record.target.to_text(omit_final_dot=True), record.port, record.priority, record.weight, secure)
         for record in ordered
     ]
     named = [target for target in targets if _HOST.fullmatch(target.host)]  # Go also skips invalid names
@@ -64,9 +64,9 @@ def lookup(service: str, domain: str, *, secure: bool, suffix: str = "") -> list
     return named
 
 
-def clients(domain: str, suffix: str = "", *, insecure: bool = True) -> list[Target]:
+def clients(domain: str, suffix: str = "", *, insecure: bool = True) -> list[SrvRecord]:
     """The client URLs of a domain: with TLS and, if `insecure`, without; NoRecords if there is none. Blocks."""
-    found: list[Target] = []
+    found: list[SrvRecord] = []
     reasons = []
     for secure in (True, False) if insecure else (True,):
         try:

@@ -102,7 +102,7 @@ class WakingPoller:
         return readable, writable
 
 
-class Node(Supervisor):  # type: ignore[misc]  # supervisor has no types
+class NodeServices(Supervisor):  # type: ignore[misc]  # supervisor has no types
     """The services of one node, which end together."""
 
     options: Any
@@ -237,7 +237,7 @@ def main() -> None:
         signal.raise_signal(node.stopped_by)
 
 
-def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, Outlet]) -> Node:
+def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, Outlet]) -> NodeServices:
     """Run the services; returns the node when they have ended."""
     directory = os.open(run_path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     # So that systemd-tmpfiles never cleans it (tmpfiles.d(5)). It is locked already if it also holds the Raft log.
@@ -259,7 +259,7 @@ def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, 
         options.minfds = min(options.minfds, descriptors_max)
     options.poller = WakingPoller(options.poller, list(outlets.values()), open_relay(run_path))
     named = [outlets[number] for number in logs.streams(config.log_outputs) or [ERROR_OUTPUT]]
-    node = Node(options, run_path, lock, named)
+    node = NodeServices(options, run_path, lock, named)
     with contextlib.suppress(asyncore.ExitNow):
         node.main()
     if options.mood == SupervisorStates.RESTARTING and not run_directory.is_owned(run_path, lock):

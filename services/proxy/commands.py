@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import click
 
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.client.endpoints import RECEIVE_BYTES_MAX, ChannelOptions
 from quorate.client.errors import EtcdError
 from quorate.node import logs
@@ -50,7 +50,7 @@ DISCOVERY: Final = (
 )
 
 
-@click.group(cls=cobra.Group)
+@click.group(cls=cobra.CobraGroup)
 def cli() -> None:
     """Run a proxy between clients and a cluster."""
 
@@ -228,11 +228,11 @@ def _listen_tls(given: dict[str, Any]) -> TlsFiles | None:
     )
 
 
-def _limits(given: dict[str, Any]) -> Limits:
+def _limits(given: dict[str, Any]) -> ConnectionLimits:
     """The limits of a client's connection. A message that could not be sent on is refused at its arrival."""
-    usual, message_bytes = Limits(), _size(given["max_send_bytes"])
+    usual, message_bytes = ConnectionLimits(), _size(given["max_send_bytes"])
     ping_min_s = given["grpc_keepalive_min_time"] / 1000
-    return Limits(
+    return ConnectionLimits(
         message_bytes_max=message_bytes,
         partial_bytes_max=max(usual.partial_bytes_max, 2 * message_bytes),
         concurrent_streams_max=_size(given["max_concurrent_streams"]),

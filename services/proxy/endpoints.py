@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from quorate.node import logs, srv
-from quorate.node.srv import Target
+from quorate.node.srv import SrvRecord
 
 log = logs.named()
 
@@ -19,7 +19,7 @@ class BadEndpoint(Exception):
     """An endpoint that is not host:port, or a domain without endpoints. The message is one sentence."""
 
 
-def given(words: Sequence[str]) -> list[Target]:
+def given(words: Sequence[str]) -> list[SrvRecord]:
     """Parse endpoints of the forms `host:port` and `scheme://host:port`; BadEndpoint for anything else."""
     targets = []
     for word in words:
@@ -27,11 +27,11 @@ def given(words: Sequence[str]) -> list[Target]:
         host, colon, port = rest.rstrip("/").rpartition(":")
         if not colon or not port.isdigit() or not 0 < int(port) < 65536:
             raise BadEndpoint(f"error parsing endpoint {word!r}: address needs a host and a port")
-        targets.append(Target(host.strip("[]") or "localhost", int(port), 0, 0, secure=scheme == "https"))
+        targets.append(SrvRecord(host.strip("[]") or "localhost", int(port), 0, 0, secure=scheme == "https"))
     return targets
 
 
-def discovered(domain: str, suffix: str, *, insecure: bool, ca_file: str) -> list[Target]:
+def discovered(domain: str, suffix: str, *, insecure: bool, ca_file: str) -> list[SrvRecord]:
     """The endpoints in the domain's SRV records. Unless `insecure`, only those with a valid certificate for the domain,
     signed by the CA in `ca_file` or by one that the system trusts. BadEndpoint if there is no record.
     """
@@ -48,7 +48,7 @@ def discovered(domain: str, suffix: str, *, insecure: bool, ca_file: str) -> lis
     return good
 
 
-def _is_verified(target: Target, domain: str, context: ssl.SSLContext) -> bool:
+def _is_verified(target: SrvRecord, domain: str, context: ssl.SSLContext) -> bool:
     if not target.secure:
         log.warn("endpoint is insecure; ignoring it", endpoint=target.url)
         return False

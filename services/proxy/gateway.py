@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from quorate.node import logs
 from quorate.node.process import init_system, lifecycle
-from quorate.node.srv import Target
+from quorate.node.srv import SrvRecord
 from quorate.proxy import endpoints
 from quorate.proxy.endpoints import BadEndpoint
 from quorate.proxy.tcp import Choice, TcpProxy
@@ -30,9 +30,9 @@ class Gateway:
     insecure_discovery: bool = False
     trusted_ca_file: str = ""
 
-    def targets(self) -> list[Target]:
+    def targets(self) -> list[SrvRecord]:
         """The addresses to connect to. The given endpoints are used if the domain has no valid ones. Blocks."""
-        found: list[Target] = []
+        found: list[SrvRecord] = []
         if self.discovery_srv:
             found = endpoints.discovered(
                 self.discovery_srv,
@@ -63,11 +63,11 @@ async def serve(gateway: Gateway) -> None:
         server.close()
 
 
-async def _refuse_itself(listen: Target, targets: list[Target]) -> None:
+async def _refuse_itself(listen: SrvRecord, targets: list[SrvRecord]) -> None:
     """Reject the gateway's own address as an endpoint, because it would connect to itself without end."""
     loop = asyncio.get_running_loop()
 
-    async def addresses(target: Target) -> set[str]:
+    async def addresses(target: SrvRecord) -> set[str]:
         found = await loop.getaddrinfo(target.host, target.port, type=socket.SOCK_STREAM)
         return {str(entry[4][0]) for entry in found}
 

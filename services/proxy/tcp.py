@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from quorate.node import logs
-from quorate.node.srv import Target
+from quorate.node.srv import SrvRecord
 
 log = logs.named("tcpproxy")
 
@@ -77,7 +77,7 @@ class End(asyncio.Protocol):
 class Remote:
     """One address, and whether it answered last time."""
 
-    target: Target
+    target: SrvRecord
     is_active: bool = True
 
     @property
@@ -88,7 +88,7 @@ class Remote:
 class Choice:
     """Selects the address for each connection."""
 
-    def __init__(self, targets: Iterable[Target], rng: random.Random) -> None:
+    def __init__(self, targets: Iterable[SrvRecord], rng: random.Random) -> None:
         self.remotes = [Remote(target) for target in targets]
         self._rng = rng
         self._turn = 0

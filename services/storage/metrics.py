@@ -14,7 +14,7 @@ from quorate.storage.read_requests import ReadHandler
 from quorate.storage.reads.readers import Readers
 
 
-class Metrics:
+class StorageMetrics:
     """Collects metrics from the parts of the running process."""
 
     def __init__(

@@ -33,8 +33,7 @@ from quorate.wire.identity import NODE, Caller
 from quorate.wire.messages import DIRECT, TOMBSTONE, Chunk, Op, commands_of
 from quorate.wire.requests import plain_range_key
 from quorate.wire.sockets import Channel
-from quorate.wire.v2 import Event, V2Error, Wait
-from quorate.wire.v2 import Request as V2Request
+from quorate.wire.v2 import Event, V2Error, V2Request, Wait
 
 DISK_FULL: Final = "quorate: the disk of this member is full"
 COUNT_OF_ONE: Final = integer_field(ranges.COUNT_TAG, 1)

@@ -28,9 +28,9 @@ from quorate.storage.db.scrub import Scrub
 from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
-from quorate.storage.metrics import Metrics
+from quorate.storage.metrics import StorageMetrics
 from quorate.storage.mvcc.compaction import Compaction
-from quorate.storage.mvcc.events import History
+from quorate.storage.mvcc.events import EventRead
 from quorate.storage.proposer import OwnRequests, Proposer
 from quorate.storage.read_requests import DirectReads, ReadHandler
 from quorate.storage.reads.readers import Readers
@@ -301,7 +301,7 @@ class Service:
                 case Kind.WATCH_NEEDS:
                     self.publisher.set_needs(body, self.state.now)
                 case Kind.HISTORY_READ:
-                    self._read_history(History(self.state.store, unpack_history_read(body)))
+                    self._read_history(EventRead(self.state.store, unpack_history_read(body)))
                 case Kind.METRICS_READ:
                     channel.send(Kind.METRICS, body[:8], self._metrics())
                 case Kind.SNAPSHOT_REQUEST:
@@ -392,7 +392,7 @@ class Service:
 
     def _metrics(self) -> bytes:
         parts = self.applier, self.reads, self.compaction, self.readers, self.vacuum
-        return Metrics(self.state, *parts, self.slow_applies).render()
+        return StorageMetrics(self.state, *parts, self.slow_applies).render()
 
     # --- sending -----------------------------------------------------------------------------------------------------
 
@@ -405,7 +405,7 @@ class Service:
         self.answers.answer_v2_waits(self.state.now)
         self.answers.send_late()
 
-    def _read_history(self, history: History) -> None:
+    def _read_history(self, history: EventRead) -> None:
         incarnation = self._watch.peer_incarnation
 
         def send(body: bytes) -> None:

@@ -21,7 +21,7 @@ from quorate.storage.db.schema import DamagedDatabase
 from quorate.swap import probes
 from quorate.swap.conversion import convert
 from quorate.swap.etcd_log import DamagedEtcdLog
-from quorate.swap.refusal import REPLACE, Refused
+from quorate.swap.refusal import REPLACE, SwapRefused
 
 
 def attempt(config: Config) -> str:
@@ -29,7 +29,7 @@ def attempt(config: Config) -> str:
     too_full = "the disk is too full: free the size of etcd's database and 200 MB more"
     try:
         convert(config)
-    except Refused as refusal:
+    except SwapRefused as refusal:
         return str(refusal)
     except DamagedEtcdLog as damage:
         return f"its log is damaged ({damage}): {REPLACE}"

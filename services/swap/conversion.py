@@ -35,7 +35,7 @@ from quorate.storage.backup import etcd_reader, restoration
 from quorate.storage.backup.bbolt.reader import BboltFile
 from quorate.swap import dry_run, etcd_member, moves, undo
 from quorate.swap.etcd_member import EtcdMember
-from quorate.swap.refusal import BY_FILE, REPLACE, Refused
+from quorate.swap.refusal import BY_FILE, REPLACE, SwapRefused
 from quorate.wire import system
 from quorate.wire.varints import fields, varint
 
@@ -50,7 +50,7 @@ PROGRESS_S: Final = 2.0  # between two lines of the log
 def convert(config: Config) -> None:
     """Convert a member whose directories the caller has locked, or complete an interrupted conversion.
 
-    Raises Refused, and the errors of damaged files and of the disk. Unless step 2 is done, etcd's files are unchanged.
+    Raises SwapRefused, and the errors of damaged files and of the disk. Until step 2, etcd's files are unchanged.
     """
     directory = config.database_path.parent
     if is_etcds_database(config.database_path):
@@ -58,13 +58,13 @@ def convert(config: Config) -> None:
             try:
                 fcntl.flock(original, fcntl.LOCK_EX | fcntl.LOCK_NB)  # etcd holds this lock while it runs
             except BlockingIOError:
-                raise Refused("an etcd is running on it", "stop that first") from None
+                raise SwapRefused("an etcd is running on it", "stop that first") from None
             _prepare(config)
             (directory / CONVERTING / NEW_DATABASE).rename(config.database_path)
     elif (directory / REVERTING).exists():
-        raise Refused("`quorateutl unswap` was interrupted", "run it again")
+        raise SwapRefused("`quorateutl unswap` was interrupted", "run it again")
     elif (directory / CONVERTING / NEW_DATABASE).exists():
-        raise Refused(f"{config.database_path} was lost after an interrupted conversion", REPLACE)
+        raise SwapRefused(f"{config.database_path} was lost after an interrupted conversion", REPLACE)
     sync_directory(directory)
     _complete(config)
     originals = [str(place / ETCDS_FILES) for place in (directory, config.wal_path)]
@@ -75,12 +75,12 @@ def _prepare(config: Config) -> None:
     directory = config.database_path.parent
     drafts = directory / CONVERTING, config.wal_path / CONVERTING
     if config.force_new_cluster:
-        raise Refused("--force-new-cluster is set", "drop the flag")
+        raise SwapRefused("--force-new-cluster is set", "drop the flag")
     if directory.samefile(config.wal_path):
-        raise Refused("its log and its database are in one directory", BY_FILE)
+        raise SwapRefused("its log and its database are in one directory", BY_FILE)
     for place in (directory / ETCDS_FILES, config.wal_path / ETCDS_FILES):
         if place.exists():
-            raise Refused(f"{place} is left from an earlier conversion", "move it away")
+            raise SwapRefused(f"{place} is left from an earlier conversion", "move it away")
     log.info("converting the data of etcd", data_dir=config.data_dir)
     member = etcd_member.read(config)
     _remove(*drafts, directory / REVERTING)
@@ -154,7 +154,7 @@ def _write_database(member: EtcdMember, target: Path, quota_bytes: int | None) -
     size_bytes, is_full = target.stat().st_size, any(kind == rpc_pb2.NOSPACE for kind, _ in alarms)
     if quota_bytes is not None and size_bytes > QUOTA_SHARE * quota_bytes and not is_full:
         reason = f"Quorate needs {size_bytes} bytes for its data, and would soon refuse writes"
-        raise Refused(reason, f"give all members --quota-backend-bytes={2 * size_bytes}, or compact etcd first")
+        raise SwapRefused(reason, f"give all members --quota-backend-bytes={2 * size_bytes}, or compact etcd first")
     restoration.place(target, meta.snapshot_index, meta.snapshot_term, meta.membership.cluster_id, alarms)
     dry_run.check(target, member.entries, has_auth or bool(alarms))
 
@@ -185,7 +185,9 @@ def _complete(config: Config) -> None:
     """Steps 3 to 5. Each of them can be repeated."""
     directory, wal = config.database_path.parent, config.wal_path
     if not any((wal / name).exists() for name in (CONVERTING, CONVERTED, SWAPPED)):
-        raise Refused(f"its conversion was interrupted, and the log is not in {wal}", "give the same --wal-dir again")
+        raise SwapRefused(
+            f"its conversion was interrupted, and the log is not in {wal}", "give the same --wal-dir again"
+        )
     moves.move(filter(moves.is_etcds_snapshot, moves.files(directory)), directory / CONVERTING)
     if (wal / CONVERTING).exists():
         (wal / ETCDS_FILES).mkdir(mode=DIRECTORY_MODE, exist_ok=True)

@@ -16,14 +16,14 @@ from quorate.proto import rpc_pb2
 from quorate.storage.auth.permissions import is_valid_grant
 from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
-from quorate.swap.refusal import RUN_ETCD, Refused
+from quorate.swap.refusal import RUN_ETCD, SwapRefused
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import Op, chunks_of, commands_of
 from quorate.wire.requests import txn_cost
 
 
 def check(database: Path, entries: Sequence[Entry], is_guarded: bool) -> None:
-    """Raise Refused if the effect of an entry is in doubt. The database stays as it is.
+    """Raise SwapRefused if the effect of an entry is in doubt. The database stays as it is.
 
     `is_guarded` says that the database has auth enabled or an alarm.
     """
@@ -37,7 +37,7 @@ def check(database: Path, entries: Sequence[Entry], is_guarded: bool) -> None:
         applier = Applier(state)
         for index, chunk in chunks:
             if any(_is_in_doubt(state, *command) for command in commands_of(chunk.commands)):
-                raise Refused(f"versions of etcd differ in whether they allow log entry {index}", RUN_ETCD)
+                raise SwapRefused(f"versions of etcd differ in whether they allow log entry {index}", RUN_ETCD)
             applier.chunk(chunk)
 
 

@@ -14,7 +14,7 @@ from quorate.storage.backup import etcd_reader
 from quorate.storage.backup.etcd_reader import Buckets
 from quorate.swap import etcd_log, v2_members
 from quorate.swap.etcd_log import NORMAL, DamagedEtcdLog, EtcdEntry, EtcdLog
-from quorate.swap.refusal import BY_FILE, REPLACE, RUN_ETCD, Refused
+from quorate.swap.refusal import BY_FILE, REPLACE, RUN_ETCD, SwapRefused
 from quorate.swap.translation import V2_KEYS, translate
 from quorate.wire.varints import all_fields, fields
 
@@ -32,19 +32,19 @@ class EtcdMember:
 
 
 def read(config: Config) -> EtcdMember:
-    """Raises Refused, DamagedEtcdLog, BboltError or OSError."""
+    """Raises SwapRefused, DamagedEtcdLog, BboltError or OSError."""
     database = config.database_path
     log = etcd_log.read(sorted(config.wal_path.glob("*.wal")), _position(database)[0])
     snapshot = log.snapshot
     if snapshot.index > _position(database)[0]:  # etcd stopped while it installed a snapshot of its leader
         database = database.with_name(f"{snapshot.index:016x}.snap.db")
         if not database.exists() or _position(database)[0] < snapshot.index:
-            raise Refused(f"its database is older than its snapshot at log index {snapshot.index}", REPLACE)
+            raise SwapRefused(f"its database is older than its snapshot at log index {snapshot.index}", REPLACE)
     index, term = _position(database)
     if not index:
-        raise Refused("etcd has applied no entry yet", RUN_ETCD)
+        raise SwapRefused("etcd has applied no entry yet", RUN_ETCD)
     if not term:
-        raise Refused("its database is of an etcd before 3.5", f"upgrade etcd first, or {BY_FILE}")
+        raise SwapRefused("its database is of an etcd before 3.5", f"upgrade etcd first, or {BY_FILE}")
     entries = [translate(entry) for entry in unapplied(log, index, term)]
     applied = [entry for entry in log.after(snapshot.index) if entry.index <= index]
     with etcd_reader.opened(database) as file:
@@ -77,7 +77,7 @@ def unapplied(log: EtcdLog, index: int, term: int) -> list[EtcdEntry]:
             if log.term_at(index) is not None:  # a snapshot of the leader replaced the entries written before it
                 entries = [entry for entry in entries if entry.written > snapshot.written]
         elif entries or log.term_at(index) is not None or log.is_torn:
-            raise Refused(f"its log lacks entry {index} of term {term}, which its database has applied", RUN_ETCD)
+            raise SwapRefused(f"its log lacks entry {index} of term {term}, which its database has applied", RUN_ETCD)
         # Otherwise the log ends earlier: etcd applies committed entries while it writes them.
     if entries and entries[0].index != index + 1:
         raise DamagedEtcdLog(f"the entries from {index + 1} to {entries[0].index - 1} are missing")
@@ -93,7 +93,7 @@ def _version(file: Buckets) -> tuple[int, ...]:
     text = dict(file.items(b"cluster")).get(b"clusterVersion", b"0.0").decode()
     version = tuple(map(int, text.split(".")[:2]))
     if version > NEWEST:
-        raise Refused(f"it is of etcd {text}, which this version does not know", "use a newer Quorate")
+        raise SwapRefused(f"it is of etcd {text}, which this version does not know", "use a newer Quorate")
     return version
 
 
@@ -106,7 +106,7 @@ def _raft_conf(file: Buckets, log: EtcdLog, applied: list[EtcdEntry]) -> ConfSta
         named = json_object(stored)
         voters, learners, outgoing = (named.get(name) or [] for name in ("voters", "learners", "voters_outgoing"))
     else:
-        raise Refused("it does not record the voters of its cluster", f"upgrade etcd to 3.6 first, or {BY_FILE}")
+        raise SwapRefused("it does not record the voters of its cluster", f"upgrade etcd to 3.6 first, or {BY_FILE}")
     return ConfState(tuple(sorted(voters)), tuple(sorted(outgoing)), tuple(sorted(learners)))
 
 
@@ -119,25 +119,27 @@ def _membership(file: Buckets, log: EtcdLog, index: int, conf: ConfState | None)
         stored = json_object(dict(file.items(b"meta")).get(b"confState") or b"{}")
         counted, learning = (set(stored.get(name) or ()) for name in ("voters", "learners"))
         if counted | learning == conf.members() and counted != set(voters):  # etcd #20793, #21694
-            raise Refused("its database lists other voters than its Raft state", BY_FILE)
+            raise SwapRefused("its database lists other voters than its Raft state", BY_FILE)
     members = {member.id: replace(member, is_learner=member.id in conf.learners) for member in listed}
     if conf.is_joint or conf.members() != members.keys():
-        raise Refused("its database lists other members than its Raft state", BY_FILE)
+        raise SwapRefused("its database lists other members than its Raft state", BY_FILE)
     removed = frozenset(int(key, 16) for key, _ in file.items(b"members_removed"))
     if log.member_id in removed - members.keys():
-        raise Refused(f"member {log.member_id:x} was removed from its cluster", "add it again on an empty directory")
+        raise SwapRefused(
+            f"member {log.member_id:x} was removed from its cluster", "add it again on an empty directory"
+        )
     if log.member_id not in members:
-        raise Refused(f"member {log.member_id:x} has not caught up with its cluster", RUN_ETCD)
+        raise SwapRefused(f"member {log.member_id:x} has not caught up with its cluster", RUN_ETCD)
     return Membership(log.cluster_id, index, conf, members, removed - members.keys())
 
 
 def _v2_store(snapshot: Path) -> dict[str, Any]:
     """The top folders of the v2 store in a snapshot file. Refuses keys of the v2 API."""
     if not snapshot.exists():
-        raise Refused(f"{snapshot} is missing", REPLACE)
+        raise SwapRefused(f"{snapshot} is missing", REPLACE)
     root: dict[str, Any] = json.loads(fields(fields(snapshot.read_bytes())[2])[1])["Root"]["Children"]
     if any(_has_keys(node) for name, node in root.items() if name != "0"):  # 0: the members
-        raise Refused(*V2_KEYS)
+        raise SwapRefused(*V2_KEYS)
     return root
 
 

@@ -18,7 +18,7 @@ REPLACE: Final = (
 BY_FILE: Final = f"move the cluster by file: run `etcdctl snapshot save`, and {RESTORE_BACKUP}"
 
 
-class Refused(Exception):
+class SwapRefused(Exception):
     """The files stay as they are. The text names the reason and the way out."""
 
     def __init__(self, reason: str, cure: str) -> None:

@@ -15,7 +15,7 @@ from quorate.consensus.members.membership import json_object, pack_attributes
 from quorate.consensus.raft.messages import Entry, EntryKind
 from quorate.proto import rpc_pb2
 from quorate.swap.etcd_log import NORMAL, EtcdEntry
-from quorate.swap.refusal import BY_FILE, RUN_ETCD, Refused
+from quorate.swap.refusal import BY_FILE, RUN_ETCD, SwapRefused
 from quorate.wire.identity import Caller
 from quorate.wire.messages import STORAGE_WORKER, Op, Origin, pack_chunk, pack_command
 from quorate.wire.varints import all_fields, fields
@@ -63,13 +63,13 @@ _OF_THE_NODE: Final = Origin(0, 0, STORAGE_WORKER)  # storage checks no rights f
 
 
 def translate(entry: EtcdEntry) -> Entry:
-    """Raises Refused for an entry without an exact counterpart."""
+    """Raises SwapRefused for an entry without an exact counterpart."""
     if entry.type != NORMAL:
-        raise Refused(f"a change of members is pending in log entry {entry.index}", RUN_ETCD)
+        raise SwapRefused(f"a change of members is pending in log entry {entry.index}", RUN_ETCD)
     try:
         kind, payload = _content(fields(entry.data))
     except (ValueError, LookupError, TypeError, AttributeError, DecodeError) as error:
-        raise Refused(f"log entry {entry.index} is of an unknown kind", RUN_ETCD) from error
+        raise SwapRefused(f"log entry {entry.index} is of an unknown kind", RUN_ETCD) from error
     return Entry(entry.index, entry.term, kind, payload)
 
 
@@ -111,4 +111,4 @@ def _v2_content(request: dict[int, Any]) -> tuple[EntryKind, bytes]:
     if method == b"PUT" and (member := _V2_ATTRIBUTES.fullmatch(path)):
         found = json_object(request[4])
         return EntryKind.ATTR, pack_attributes(int(member[1], 16), found.get("name", ""), found.get("clientURLs") or [])
-    raise Refused(*V2_KEYS)
+    raise SwapRefused(*V2_KEYS)

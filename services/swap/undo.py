@@ -23,7 +23,7 @@ from quorate.node.places import CONVERTING, ETCDS_FILES, REVERTING, SWAPPED
 from quorate.node.settings.advice import BACK_TO_ETCD
 from quorate.node.settings.config import Config
 from quorate.swap import moves
-from quorate.swap.refusal import Refused
+from quorate.swap.refusal import SwapRefused
 
 
 def promises(wal: Wal, meta: Meta) -> bytes:
@@ -36,7 +36,7 @@ def promises(wal: Wal, meta: Meta) -> bytes:
 def revert(config: Config) -> None:
     """Revert a member whose directories the caller has locked, or complete an interrupted attempt.
 
-    Raises Refused, DamagedLog or OSError.
+    Raises SwapRefused, DamagedLog or OSError.
     """
     database, directory, wal = config.database_path, config.database_path.parent, config.wal_path
     if is_etcds_database(database):
@@ -55,7 +55,7 @@ def revert(config: Config) -> None:
         moves.move(moves.files(wal / REVERTING), wal)
         (wal / REVERTING).rmdir()
     if not Wal.exists(wal):
-        raise Refused(f"there is no log in {wal}", "give the member's --wal-dir")
+        raise SwapRefused(f"there is no log in {wal}", "give the member's --wal-dir")
     for path in moves.files(directory):
         if path != database and not moves.is_etcds_snapshot(path):
             path.unlink()
@@ -67,11 +67,13 @@ def revert(config: Config) -> None:
 def _check(config: Config) -> None:
     directory, path = config.database_path.parent, config.wal_path
     if (directory / CONVERTING).exists():
-        raise Refused("its conversion was interrupted", "start Quorate on it, stop it, and retry")
+        raise SwapRefused("its conversion was interrupted", "start Quorate on it, stop it, and retry")
     if not (directory / ETCDS_FILES / config.database_path.name).exists() or not Wal.exists(path / ETCDS_FILES):
-        raise Refused(f"{directory} or {path} has no folder {ETCDS_FILES}", "give the --wal-dir of the member, if any")
+        raise SwapRefused(
+            f"{directory} or {path} has no folder {ETCDS_FILES}", "give the --wal-dir of the member, if any"
+        )
     if not (path / SWAPPED).exists() or (path / SWAPPED).read_bytes() != _current_promises(config):
-        raise Refused(
+        raise SwapRefused(
             "the member has taken part in an election under Quorate, and its old files could split the cluster",
             BACK_TO_ETCD,
         )

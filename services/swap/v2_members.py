@@ -21,7 +21,7 @@ UPDATE_NODE: Final = 2  # the type (2) of a ConfChange with a member's id (3) an
 
 def updated(members: Mapping[int, Member], root: dict[str, Any], applied: Iterable[EtcdEntry]) -> dict[int, Member]:
     """The same members with their present names and URLs. `root` has the top folders of the store, if there is a
-    snapshot. Raises Refused for an entry that wrote keys of the v2 API.
+    snapshot. Raises SwapRefused for an entry that wrote keys of the v2 API.
     """
     found = dict(members)
 

@@ -18,7 +18,7 @@ from heapq import heapify, heappop, heappush
 from typing import Final
 
 from quorate.watch.catch_up import SLICE_BYTES_MAX, SLICE_REVISIONS_MAX, Batch, CatchUp, Cohort
-from quorate.watch.groups import PREVIOUS, Fan, Group, State, Worker, encoded
+from quorate.watch.groups import PREVIOUS, Fan, Group, GroupState, Worker, encoded
 from quorate.watch.ranges import Ranges
 from quorate.wire.messages import EVENTS, MAIN_SHIFT, main_revision
 from quorate.wire.ranges import OPEN_END
@@ -84,11 +84,11 @@ class Hub:
     def drop_worker(self, worker: Worker) -> None:
         """Remove an incarnation with its groups."""
         self._workers.remove(worker)
-        for fan in {group.fan for group in worker.groups.values() if group.state is State.SYNCED}:
+        for fan in {group.fan for group in worker.groups.values() if group.state is GroupState.SYNCED}:
             self._leave(fan, fan.groups)
         for group in list(worker.groups.values()):
-            if group.state is State.SYNCED:
-                group.state = State.READING
+            if group.state is GroupState.SYNCED:
+                group.state = GroupState.READING
             self.close(worker, group.handle)
 
     def open(self, worker: Worker, group: Group) -> None:
@@ -107,20 +107,20 @@ class Hub:
             return
         if group.fan.form & PREVIOUS:
             self._previous_groups -= 1
-        state, group.state = group.state, State.GONE
-        if state is State.SYNCED:
+        state, group.state = group.state, GroupState.GONE
+        if state is GroupState.SYNCED:
             self._leave(group.fan, (group,))
-        elif state is State.WAITING:
+        elif state is GroupState.WAITING:
             self.catch_up.discard(group)
-        elif state is State.VICTIM:
+        elif state is GroupState.VICTIM:
             group.stream.victims.pop(group, None)
             worker.victims.pop(group, None)
-        elif state is State.UNCONFIRMED:
+        elif state is GroupState.UNCONFIRMED:
             del self._unconfirmed[group]
-        elif state is State.FUTURE:
+        elif state is GroupState.FUTURE:
             self._future_gone += 1
             if self._future_gone > max(_FUTURE_GONE_MAX, len(self._future) // 2):
-                self._future = [one for one in self._future if one.state is State.FUTURE]
+                self._future = [one for one in self._future if one.state is GroupState.FUTURE]
                 heapify(self._future)
                 self._future_gone = 0
 
@@ -129,7 +129,7 @@ class Hub:
         group, other = worker.groups.get(handle), worker.groups.get(into)
         if group is None or other is None or group is other:
             return False
-        if group.fan is not other.fan or group.stream is not other.stream or group.state is not State.SYNCED:
+        if group.fan is not other.fan or group.stream is not other.stream or group.state is not GroupState.SYNCED:
             return False
         self.close(worker, handle)
         return True
@@ -146,7 +146,7 @@ class Hub:
             stream.held = False
             worker.held_streams -= 1
             victims, stream.victims = stream.victims, {}
-            self._place_again(victims, State.VICTIM)
+            self._place_again(victims, GroupState.VICTIM)
 
     def forget_stream(self, worker: Worker, number: int) -> None:
         """Remove a stream whose groups are closed."""
@@ -159,7 +159,7 @@ class Hub:
         worker.is_full = is_full
         if not is_full and worker.victims:
             victims, worker.victims = worker.victims, {}
-            self._place_again(victims, State.VICTIM)
+            self._place_again(victims, GroupState.VICTIM)
 
     # --- storage ---------------------------------------------------------------------------------------------
 
@@ -177,7 +177,7 @@ class Hub:
         elif revision > self.revision:
             self._read_gap(revision)
         for cohort in lost:
-            self._place_again(cohort.groups, State.READING)
+            self._place_again(cohort.groups, GroupState.READING)
         self._announce_needs()
 
     def publish(self, body: bytes) -> None:
@@ -226,7 +226,7 @@ class Hub:
         self._previous_requested = bool(needed) and self._previous_needed
         if self._previous_requested:
             unconfirmed, self._unconfirmed = self._unconfirmed, {}
-            self._place_again(unconfirmed, State.UNCONFIRMED)
+            self._place_again(unconfirmed, GroupState.UNCONFIRMED)
 
     @property
     def is_idle(self) -> bool:
@@ -250,7 +250,7 @@ class Hub:
         if not self._previous_groups:
             self._announce_needs()
         stalled, self._stalled = self._stalled, []
-        self._place_again(stalled, State.READING)
+        self._place_again(stalled, GroupState.READING)
 
     # --- publishing ------------------------------------------------------------------------------------------
 
@@ -377,7 +377,7 @@ class Hub:
     def _skip_gap(self, end: int) -> None:
         """The next revisions were compacted. Move all synced groups to catch-up, where each gets its own answer."""
         for worker in self._workers:
-            synced = [group for group in worker.groups.values() if group.state is State.SYNCED]
+            synced = [group for group in worker.groups.values() if group.state is GroupState.SYNCED]
             for group in synced:
                 self._leave(group.fan, (group,))
                 group.next_revision = self.revision + 1
@@ -390,17 +390,17 @@ class Hub:
     def _place(self, group: Group) -> None:
         """Put a group into the state that its next revision requires."""
         if self.revision == _UNKNOWN or group.next_revision > self.revision + 1:
-            group.state = State.FUTURE
+            group.state = GroupState.FUTURE
             heappush(self._future, group)
         elif group.next_revision <= self.revision:
             self.catch_up.add(group, self.revision)
         elif group.fan.form & PREVIOUS and not self._previous_requested:
-            group.state = State.UNCONFIRMED
+            group.state = GroupState.UNCONFIRMED
             self._unconfirmed[group] = None
         else:
             self._sync(group)
 
-    def _place_again(self, groups: Iterable[Group], state: State) -> None:
+    def _place_again(self, groups: Iterable[Group], state: GroupState) -> None:
         """Do the same for those of `groups` that are still in `state`."""
         for group in groups:
             if group.state is state:
@@ -418,7 +418,7 @@ class Hub:
             self._ranges.add(own.key, own.range_end, own)
         peer = fan.of_stream(group.stream)
         fan.add(group)
-        group.state = State.SYNCED
+        group.state = GroupState.SYNCED
         group.next_revision = 0
         fan.worker.send(SYNCED.pack(Delivery.SYNCED, group.handle, self.revision, peer.handle if peer else NO_GROUP))
 
@@ -435,7 +435,7 @@ class Hub:
         future = self._future
         while future and future[0].next_revision <= self.revision + 1:
             group = heappop(future)
-            if group.state is State.FUTURE:
+            if group.state is GroupState.FUTURE:
                 self._place(group)
             else:
                 self._future_gone -= 1
@@ -450,7 +450,7 @@ class Hub:
                 cohort.add(recent)
                 reached = self.revision
         for bucket in cohort.buckets:
-            groups = [group for group in bucket.groups if group.state is State.READING]
+            groups = [group for group in bucket.groups if group.state is GroupState.READING]
             if not groups:
                 continue
             following = max(bucket.next_revision, reached + 1)
@@ -461,7 +461,7 @@ class Hub:
         if complete_revision < cohort.first_revision:
             self._stalled += cohort.groups
         else:
-            self._place_again(cohort.groups, State.READING)
+            self._place_again(cohort.groups, GroupState.READING)
 
     def _compacted(self, cohort: Cohort, compact_revision: int) -> None:
         """A part of the needed history was compacted: tell the groups that need it."""
@@ -470,7 +470,7 @@ class Hub:
                 worker = group.fan.worker
                 worker.send(COMPACTED.pack(Delivery.COMPACTED, group.handle, compact_revision))
                 self.close(worker, group.handle)
-        self._place_again(cohort.groups, State.READING)
+        self._place_again(cohort.groups, GroupState.READING)
 
     def _announce_needs(self) -> None:
         """Tell storage whether events must carry previous values, if that changed. A need is withdrawn only after its

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
-from quorate.watch.groups import PREVIOUS, Encoded, Fan, Group, State, Stream, Worker, encoded
+from quorate.watch.groups import PREVIOUS, ClientStream, Encoded, Fan, Group, GroupState, Worker, encoded
 from quorate.watch.ranges import Ranges
 from quorate.wire.messages import main_revision
 from quorate.wire.ranges import OPEN_END
@@ -40,7 +40,7 @@ class Batch(NamedTuple):
     size: int  # bytes, approximately
 
 
-class Bucket:
+class Audience:
     """Groups of a cohort that get the same events."""
 
     __slots__ = ("events", "fan", "groups", "next_revision")
@@ -61,15 +61,15 @@ class Cohort:
         self.is_near = whole
         self.key, self.range_end = (OPEN_END, OPEN_END) if whole else _range_of(groups[0])
         self.with_previous = any(group.fan.form & PREVIOUS for group in groups)
-        self._ranges: Ranges[Bucket] = Ranges()
-        buckets: dict[tuple[Worker, bytes, bytes, int, int], Bucket] = {}
+        self._ranges: Ranges[Audience] = Ranges()
+        buckets: dict[tuple[Worker, bytes, bytes, int, int], Audience] = {}
         for group in groups:
-            group.state = State.READING
+            group.state = GroupState.READING
             fan = group.fan
             place = (fan.worker, fan.key, fan.range_end, fan.form, group.next_revision)
             bucket = buckets.get(place)
             if bucket is None:
-                bucket = buckets[place] = Bucket(fan, group.next_revision)
+                bucket = buckets[place] = Audience(fan, group.next_revision)
                 self._ranges.add(fan.key, fan.range_end, bucket)
             bucket.groups.append(group)
         self.buckets = list(buckets.values())
@@ -77,7 +77,7 @@ class Cohort:
     @property
     def groups(self) -> list[Group]:
         """The groups that are still open."""
-        return [group for bucket in self.buckets for group in bucket.groups if group.state is State.READING]
+        return [group for bucket in self.buckets for group in bucket.groups if group.state is GroupState.READING]
 
     def add(self, changes: list[Change]) -> None:
         """Sort events into the buckets whose range contains them. The events follow those of the previous call."""
@@ -102,7 +102,7 @@ class CatchUp:
 
     def __init__(self) -> None:
         self._near: dict[Group, None] = {}
-        self._far: dict[Stream, dict[Group, None]] = {}  # streams in the order of their turns
+        self._far: dict[ClientStream, dict[Group, None]] = {}  # streams in the order of their turns
         self._far_ranges: dict[tuple[bytes, bytes], dict[Group, None]] = {}
         self._reads: dict[int, Cohort] = {}
         self._near_reading = False
@@ -120,7 +120,7 @@ class CatchUp:
 
     def add(self, group: Group, revision: int) -> None:
         """Queue a group that lacks events at or below `revision`."""
-        group.state = State.WAITING
+        group.state = GroupState.WAITING
         if group.next_revision > revision - NEAR_REVISIONS_MAX:
             self._near[group] = None
             return
@@ -253,5 +253,5 @@ def _set_aside(group: Group) -> bool:
         worker.victims[group] = None
     else:
         return False
-    group.state = State.VICTIM
+    group.state = GroupState.VICTIM
     return True

@@ -33,7 +33,7 @@ _KV_OF = [_KV + varint(size) for size in range(1024)]
 _EVENTS_OF = [_EVENTS + varint(size) for size in range(1024)]
 
 
-class State(IntEnum):
+class GroupState(IntEnum):
     """The state of a group."""
 
     FUTURE = 0  # its first revision does not exist yet
@@ -45,7 +45,7 @@ class State(IntEnum):
     GONE = 6
 
 
-class Stream:
+class ClientStream:
     """One stream of a client."""
 
     __slots__ = ("held", "number", "victims")
@@ -64,16 +64,16 @@ class Worker:
     def __init__(self, send: Callable[..., None]) -> None:
         self.send = send  # one DELIVER message, in parts
         self.groups: dict[int, Group] = {}
-        self.streams: dict[int, Stream] = {}
+        self.streams: dict[int, ClientStream] = {}
         self.held_streams = 0
         self.is_full = False  # the link to the worker is full
         self.victims: dict[Group, None] = {}
         self.marked_revision = 0
 
-    def stream(self, number: int) -> Stream:
+    def stream(self, number: int) -> ClientStream:
         stream = self.streams.get(number)
         if stream is None:
-            stream = self.streams[number] = Stream(number)
+            stream = self.streams[number] = ClientStream(number)
         return stream
 
     def send_events(
@@ -95,7 +95,7 @@ class Worker:
             self.send(head, handles, *[encoded for _, encoded in part])
 
 
-NO_STREAMS: Final[dict[Stream, Group]] = {}  # of fans with one group; never filled
+NO_STREAMS: Final[dict[ClientStream, Group]] = {}  # of fans with one group; never filled
 
 
 class Fan:
@@ -111,7 +111,7 @@ class Fan:
         self.range_end = range_end
         self.form = form
         self._groups: dict[Group, None] | Group | None = None  # most fans have one group, which needs no dictionary
-        self._of_stream: dict[Stream, Group] = NO_STREAMS  # one group for each stream, if there are several
+        self._of_stream: dict[ClientStream, Group] = NO_STREAMS  # one group for each stream, if there are several
         self.events: list[Encoded] | None = None  # of the batch that is being matched
         self._handles = b""  # handles of the groups, packed at the first use
 
@@ -134,7 +134,7 @@ class Fan:
             self._handles = b"".join(packed)
         return self._handles
 
-    def of_stream(self, stream: Stream) -> Group | None:
+    def of_stream(self, stream: ClientStream) -> Group | None:
         """A group of this stream."""
         groups = self._groups
         if isinstance(groups, Group):
@@ -182,12 +182,12 @@ class Group:
 
     __slots__ = ("fan", "handle", "next_revision", "state", "stream")
 
-    def __init__(self, handle: int, stream: Stream, fan: Fan, next_revision: int) -> None:
+    def __init__(self, handle: int, stream: ClientStream, fan: Fan, next_revision: int) -> None:
         self.handle = handle
         self.stream = stream
         self.fan = fan
         self.next_revision = next_revision
-        self.state = State.FUTURE
+        self.state = GroupState.FUTURE
 
     def __lt__(self, other: Group) -> bool:
         """Order of the heap of groups that wait for a future revision."""

@@ -34,7 +34,7 @@ RETRY_MS: Final = 1  # a neighbour had no more room; try again soon
 DELIVER_BACKLOG_BYTES_MAX: Final = 8 * 1024 * 1024  # above this, the groups of a worker fall back to history
 
 
-class Settings(Protocol):
+class WatchSettings(Protocol):
     """The settings that watch needs."""
 
     @property
@@ -44,7 +44,7 @@ class Settings(Protocol):
 class Service:
     """The watch service on the node's ring. The caller opens and closes the endpoint."""
 
-    def __init__(self, endpoint: Endpoint, settings: Settings, clock: Clock, log: Log) -> None:
+    def __init__(self, endpoint: Endpoint, settings: WatchSettings, clock: Clock, log: Log) -> None:
         self.hub = Hub(self._read_history, self._need)
         self.is_stopping = False
         self._endpoint = endpoint

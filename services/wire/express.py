@@ -60,7 +60,7 @@ class Outlet:
     def __init__(self, link: socket.socket, loop: select.epoll) -> None:
         self.is_open = False  # the neighbour has completed the handshake
         self.is_lost = False  # the neighbour has ended, so frames are lost; found when receiving or sending
-        self._connection = zmtp.Connection(zmtp.PUSH, zmtp.PULL)
+        self._connection = zmtp.ZmtpConnection(zmtp.PUSH, zmtp.PULL)
         self.link = link
         self._loop = loop
         self._rest = memoryview(b"")  # rest of a frame that the kernel has not accepted yet
@@ -124,7 +124,7 @@ class Inlet:
     def __init__(self, link: socket.socket) -> None:
         self.link = link
         self.waiting: list[zmtp.Frame] = []  # frames that arrived before their predecessors
-        self._connection = zmtp.Connection(zmtp.PULL, zmtp.PUSH)
+        self._connection = zmtp.ZmtpConnection(zmtp.PULL, zmtp.PUSH)
         self._errors = Errors("recv")
         link.send(self._connection.opening)
 

@@ -42,7 +42,7 @@ class _Flag(IntFlag):
 _REQUEST: Final = Struct("<BBqQQIII")  # method, flags, time, ttl, prev_index, lengths of path, value and prev_value
 
 
-class Request(NamedTuple):
+class V2Request(NamedTuple):
     """A request to the store."""
 
     method: Method
@@ -67,7 +67,7 @@ class Request(NamedTuple):
         return b"".join((head, self.path, self.value, self.prev_value))
 
     @classmethod
-    def unpack(cls, body: bytes) -> Request:
+    def unpack(cls, body: bytes) -> V2Request:
         """Raises ValueError or struct.error for malformed bytes."""
         method, flags, time_ns, ttl, prev_index, path_bytes, value_bytes, prev_bytes = _REQUEST.unpack_from(body)
         value_at = _REQUEST.size + path_bytes

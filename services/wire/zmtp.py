@@ -30,7 +30,7 @@ class ProtocolError(ValueError):
     """The other end speaks another protocol, or its socket type does not match ours."""
 
 
-class Connection:
+class ZmtpConnection:
     """Decoder of one connection. Send `opening` first; messages may follow when `is_ready`."""
 
     def __init__(self, own: bytes, other: bytes) -> None:

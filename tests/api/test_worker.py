@@ -15,7 +15,7 @@ from harness.fakes.http2_peer import RawClient
 from harness.fakes.ring import LEADER
 from quorate.api.calls import ring
 from quorate.api.calls.dispatch import CallLimits
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.port.grpc import HOLD_BYTES
 from quorate.api.port.listener import open_sockets
 from quorate.proto import frames, health_pb2, rpc_pb2
@@ -326,7 +326,7 @@ async def test_port_in_use_is_an_os_error() -> None:
 
 async def test_a_client_that_never_reads_delays_no_other_and_uses_little_memory() -> None:
     large, asked = 4_000_000, 12
-    limits = Limits(message_bytes_max=large + 1_000)
+    limits = ConnectionLimits(message_bytes_max=large + 1_000)
     bounds = CallLimits(request_bytes_max=large + 100)
     async with (
         worker(limits=limits, call_limits=bounds) as w,

@@ -17,26 +17,26 @@ from google.protobuf.message import Message
 from harness.deadlines import until
 from harness.fakes.ring import FakeRing
 from quorate.api import assembly
-from quorate.api.calls.dispatch import CallLimits, Calls
+from quorate.api.calls.dispatch import CallLimits, NodeCalls
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.ring import Ring
-from quorate.api.concurrency.election import Election
-from quorate.api.concurrency.lock import Lock
+from quorate.api.concurrency.election import ElectionService
+from quorate.api.concurrency.lock import LockService
 from quorate.api.concurrency.recipes import Recipes
 from quorate.api.credentials.passwords import Passwords
 from quorate.api.http.asgi import App, Receive, Scope, Send, respond
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.port.grpc import GrpcServer
 from quorate.api.port.listener import HttpServer, Kind, Listener, ListenSocket, open_sockets
 from quorate.api.port.tls import TlsPort
 from quorate.api.v3rpc import kv
-from quorate.api.v3rpc.auth import Auth
-from quorate.api.v3rpc.cluster import Cluster
+from quorate.api.v3rpc.auth import AuthService
+from quorate.api.v3rpc.cluster import ClusterService
 from quorate.api.v3rpc.health import Health
-from quorate.api.v3rpc.lease import Lease, LeaseIds
-from quorate.api.v3rpc.maintenance import Maintenance
+from quorate.api.v3rpc.lease import LeaseIds, LeaseService
+from quorate.api.v3rpc.maintenance import MaintenanceService
 from quorate.api.v3rpc.quota import Quota
-from quorate.api.v3rpc.watch import Watch
+from quorate.api.v3rpc.watch import WatchService
 from quorate.proto import rpc_pb2
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
@@ -56,7 +56,7 @@ class Worker:
 
     fake: FakeRing
     ring: Ring
-    calls: Calls
+    calls: NodeCalls
     listener: Listener
     server: GrpcServer
     address: str
@@ -73,7 +73,7 @@ class Worker:
 @contextlib.asynccontextmanager
 async def worker(
     *,
-    limits: Limits | None = None,
+    limits: ConnectionLimits | None = None,
     call_limits: CallLimits | None = None,
     election_timeout_s: float = 1.0,
     request_timeout_s: float = 5.0,
@@ -90,24 +90,24 @@ async def worker(
         bounds = call_limits or CallLimits()
         callers = Callers(ring)
         health = Health(ring)
-        maintenance = Maintenance(ring, "3.6.14", callers)
-        lease = Lease(ring, LeaseIds(0, 0), Quota(ring), callers)
+        maintenance = MaintenanceService(ring, "3.6.14", callers)
+        lease = LeaseService(ring, LeaseIds(0, 0), Quota(ring), callers)
         watches = assembly.make_watches(ring)
         recipes = Recipes(ring, watches, lease, callers)
-        watch = Watch(ring, watches, bounds, 600.0, Random(1), callers)
-        election = Election(recipes)
+        watch = WatchService(ring, watches, bounds, 600.0, Random(1), callers)
+        election = ElectionService(recipes)
         routes = {
-            **kv.KV(ring, bounds, Quota(ring), callers).routes(),
-            **Cluster(ring).routes(),
+            **kv.KvService(ring, bounds, Quota(ring), callers).routes(),
+            **ClusterService(ring).routes(),
             **maintenance.routes(),
             **health.routes(),
-            **Auth(ring, Passwords(4)).routes(),
-            **Lock(recipes).routes(),
+            **AuthService(ring, Passwords(4)).routes(),
+            **LockService(recipes).routes(),
             **election.routes(),
         }
         streams = {**health.streams(), **maintenance.streams(), **election.streams(), **watch.streams()}
-        calls = Calls(ring, routes, streams, callers)
-        server = GrpcServer(calls, limits or Limits())
+        calls = NodeCalls(ring, routes, streams, callers)
+        server = GrpcServer(calls, limits or ConnectionLimits())
         listener = Listener(server, HttpServer(app))
         clock = asyncio.ensure_future(listener.run_clock())
         try:

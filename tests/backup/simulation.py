@@ -21,12 +21,12 @@ from unittest import mock
 from harness.random_log import RandomLog
 from quorate.backup import archive
 from quorate.backup.catalog import Point
-from quorate.backup.encryption import MAGIC, Keys
+from quorate.backup.encryption import MAGIC, Keyring
 from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.shipping.writer import UNSEEN_MS
 from quorate.doctor.backup import of_backup
 from quorate.storage.backup import changes, restoration
-from quorate.storage.backup.changes import Source
+from quorate.storage.backup.changes import ChangeSource
 from tests.backup.world import TURN_S, BackupWorld, key_file
 
 SECONDS = 600
@@ -51,7 +51,7 @@ class Truth:
 
 
 def truth_of(database, time_ms=0):
-    with closing(Source(database)) as source, source.transaction() as connection:
+    with closing(ChangeSource(database)) as source, source.transaction() as connection:
         index, tables = changes.marks_of(connection).applied_index, changes.tables_of(connection)
     with restoration.live_pairs(database, b"") as (revision, pairs):
         return Truth(time_ms, index, revision, list(pairs), tables)
@@ -64,7 +64,7 @@ class Simulation:
         self.world = world = BackupWorld(directory)
         self.faults = faults or FAULTS
         if dice.random() < 0.4 or self.faults == [without_key]:
-            world.keys = Keys(key_file(directory))
+            world.keys = Keyring(key_file(directory))
         self.origin = world.node("origin")  # the committed log, applied
         world.nodes.clear()
         settings = {
@@ -322,7 +322,7 @@ def without_key(run):
     node = run.dice.choice(run.nodes)
     if not run.world.keys.public:
         return
-    for keys in (run.dice.choice((Keys(), Keys(key_file(run.world.directory, "other")))), run.world.keys):
+    for keys in (run.dice.choice((Keyring(), Keyring(key_file(run.world.directory, "other")))), run.world.keys):
         node.keys = keys
         node.restart_shipper()
         run.excuse(0)

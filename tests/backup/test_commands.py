@@ -9,12 +9,12 @@ import pytest
 from click.testing import CliRunner
 
 from harness.programs import reference
-from quorate.backup.encryption import Keys
+from quorate.backup.encryption import Keyring
 from quorate.ctl import quorateutl
 from quorate.doctor.backup import of_backup
 from quorate.keyfiles import reading
-from quorate.node.backup_state import State
-from quorate.node.backups import Bucket, address_of, secret_keys
+from quorate.node.backup_state import BackupState
+from quorate.node.backups import S3Place, address_of, secret_keys
 from quorate.node.settings import flags, validation
 from quorate.node.settings.config import Config
 from tests.backup.world import content_of, key_file, write
@@ -92,7 +92,7 @@ def test_a_refusal_is_a_sentence_and_creates_nothing(world, node):
 
 @pytest.mark.parametrize("words", [(), ("--list",)])
 def test_a_backup_without_its_key_does_not_look_empty(world, words):
-    world.keys = Keys(key_file(world.directory))
+    world.keys = Keyring(key_file(world.directory))
     write(world, world.node("m1"), 1)
     result = restore(world, *words)
     assert (1, "") == (result.exit_code, result.stdout)
@@ -133,7 +133,7 @@ def test_the_tools_of_age_and_etcd_read_a_full_backup(world):
     if shutil.which("age") is None or not reference.server():
         pytest.skip("needs age on PATH, and `make etcd`")
     subprocess.run(["age-keygen", "-o", key := world.directory / "key"], check=True)
-    world.keys = Keys(key)
+    world.keys = Keyring(key)
     write(world, world.node("m1"), 1)
     plain, etcdutl = world.directory / "plain.db", Path(reference.server()).with_name("etcdutl")
     subprocess.run(["age", "--decrypt", "--identity", key, "-o", plain, *world.files("full.db")], check=True)
@@ -143,8 +143,8 @@ def test_the_tools_of_age_and_etcd_read_a_full_backup(world):
 @pytest.mark.parametrize(
     ("text", "address"),
     [
-        ("s3://b1", Bucket("b1", "")),
-        ("S3://b1/a//b/", Bucket("b1", "a/b/")),
+        ("s3://b1", S3Place("b1", "")),
+        ("S3://b1/a//b/", S3Place("b1", "a/b/")),
         ("file:///mnt/x", Path("/mnt/x")),
         ("x", Path.cwd() / "x"),
     ],
@@ -178,9 +178,9 @@ def test_settings_that_cannot_work_are_refused(settings, sentence):
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_key_file_may_come_from_windows(tmp_path, encoding):
     file = key_file(tmp_path)
-    expected = Keys(file).public
+    expected = Keyring(file).public
     file.write_bytes(file.read_text().replace("\n", " \r\n").encode(encoding))
-    assert expected == Keys(file).public
+    assert expected == Keyring(file).public
 
 
 @pytest.mark.parametrize("content", [b"", b"# nothing\n", b"hidden\n", b"age1hidden\n", b"\xff\xfe\xfd"])
@@ -194,14 +194,18 @@ def test_a_file_without_a_key_is_refused_and_not_quoted(tmp_path, content):
 @pytest.mark.parametrize(
     ("state", "age_s", "kinds"),
     [
-        (State(revision=1), 10, []),
-        (State(revision=1), 31, ["backup-old"]),
-        (State(revision=1, interval_s=60), 80, []),
-        (State(problem="no key", is_locked=True), 99, ["backup-key"]),
-        (State(retention_problem="locked", verification_obstacle="full"), 1, ["backup-unverified", "backup-retention"]),
-        (State(has_lost_files=True, abandoned_history="h"), 1, ["backup-lost", "backup-abandoned"]),
-        (State(problem="full"), 1, ["backup-fails"]),
-        (State(verification_problem="cut"), 31, ["backup-old", "backup-damaged"]),
+        (BackupState(revision=1), 10, []),
+        (BackupState(revision=1), 31, ["backup-old"]),
+        (BackupState(revision=1, interval_s=60), 80, []),
+        (BackupState(problem="no key", is_locked=True), 99, ["backup-key"]),
+        (
+            BackupState(retention_problem="locked", verification_obstacle="full"),
+            1,
+            ["backup-unverified", "backup-retention"],
+        ),
+        (BackupState(has_lost_files=True, abandoned_history="h"), 1, ["backup-lost", "backup-abandoned"]),
+        (BackupState(problem="full"), 1, ["backup-fails"]),
+        (BackupState(verification_problem="cut"), 31, ["backup-old", "backup-damaged"]),
     ],
 )
 def test_findings(state, age_s, kinds):

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.backup import note
 from quorate.backup.catalog import Point
-from quorate.backup.encryption import MAGIC, Keys
+from quorate.backup.encryption import MAGIC, Keyring
 from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.targets import Directory
 from quorate.discovery import restoring
@@ -125,12 +125,12 @@ def test_a_whole_second_has_the_changes_that_were_recorded_in_it(world):
 @pytest.mark.parametrize("key", ["none", "another"])
 @pytest.mark.parametrize("has_note", [True, False], ids=["restarted", "healed"])
 def test_a_member_that_cannot_read_the_history_ships_nothing(world, key, has_note):
-    world.keys = Keys(key_file(world.directory))
+    world.keys = Keyring(key_file(world.directory))
     first = world.node("m1")
     second = world.node("m2", following=first)
     write(world, first, 4)
     first.runs, second.leads, before = False, True, world.files("*.*")
-    second.keys = Keys(key_file(world.directory, "other") if key == "another" else None)
+    second.keys = Keyring(key_file(world.directory, "other") if key == "another" else None)
     if not has_note:
         (second.config.member_path / note.FILE).unlink()
     second.restart_shipper()
@@ -143,7 +143,7 @@ def test_a_member_that_cannot_read_the_history_ships_nothing(world, key, has_not
 
 def test_a_member_with_a_key_replaces_a_shipper_without_one(world):
     plain = world.node("m1")
-    world.node("m2", following=plain, keys=(keys := Keys(key_file(world.directory))))
+    world.node("m2", following=plain, keys=(keys := Keyring(key_file(world.directory))))
     write(world, plain, 15)
     before = set(world.files("*.*"))
     write(world, plain, 15)
@@ -261,12 +261,12 @@ def test_a_cluster_that_began_in_the_mount_point_replaces_nothing(world):
 
 
 def test_a_replaced_history_needs_no_key(world):
-    world.keys = Keys(old := key_file(world.directory, "old"))
+    world.keys = Keyring(old := key_file(world.directory, "old"))
     first = ended(world, "first")
-    world.keys = Keys(new := key_file(world.directory, "new", old.read_text()))
+    world.keys = Keyring(new := key_file(world.directory, "new", old.read_text()))
     second = successor(world, "second", first)
     new.write_text("\n".join(new.read_text().splitlines()[:2]))
-    world.keys = Keys(new)
+    world.keys = Keyring(new)
     third = successor(world, "third", second)
     assert ("", third.state.history) == (third.state.problem, continued(world))
 

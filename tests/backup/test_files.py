@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.backup.encryption import Garbled, Keys
+from quorate.backup.encryption import Garbled, Keyring
 from quorate.backup.restore import verification
 from quorate.backup.restore.choice import Unreachable
 from quorate.backup.restore.replay import Mismatch
@@ -40,7 +40,7 @@ def verified(world, node):
 @pytest.mark.parametrize("is_encrypted", [False, True], ids=["plain", "encrypted"])
 def test_each_damaged_file_is_named_and_what_is_offered_can_be_restored(world, damage, is_encrypted):
     if is_encrypted:
-        world.keys = Keys(key_file(world.directory))
+        world.keys = Keyring(key_file(world.directory))
     node = world.node("m1")
     states = {state[0]: state for state in write(world, node, 4).values()}
     node.restart_shipper()
@@ -164,7 +164,7 @@ def test_retention_keeps_the_segment_that_a_late_writer_continued(world):
 
 
 def test_an_encrypted_backup_shows_no_key_and_needs_its_own(world):
-    world.keys = Keys(file := key_file(world.directory))
+    world.keys = Keyring(file := key_file(world.directory))
     node = world.node("m1")
     node.member.put(b"secret-key", b"secret-value")
     write(world, node, 3, b"secret-value")
@@ -173,17 +173,17 @@ def test_an_encrypted_backup_shows_no_key_and_needs_its_own(world):
         assert path.read_bytes().startswith(b"age-encryption.org/v1\n")
         assert b"secret" not in path.read_bytes()
     for other, reason in ((None, "name the key file"), (key_file(world.directory, "other"), "not in the key file")):
-        world.keys = Keys(other)
+        world.keys = Keyring(other)
         with pytest.raises(Unreachable, match=reason):
             world.restore()
-    world.keys = Keys(key_file(world.directory, "both", file.read_text()))
+    world.keys = Keyring(key_file(world.directory, "both", file.read_text()))
     assert node.content() == world.restored()
 
 
 def test_a_new_key_causes_a_full_backup(world):
     node = world.node("m1")
     write(world, node, 3)
-    node.keys = world.keys = Keys(key_file(world.directory))
+    node.keys = world.keys = Keyring(key_file(world.directory))
     node.restart_shipper()
     write(world, node, 8)
     assert [False, True] == [path.read_bytes().startswith(b"age") for path in world.files("full.db")]
@@ -191,7 +191,7 @@ def test_a_new_key_causes_a_full_backup(world):
 
 @pytest.mark.parametrize("calls", range(4))
 def test_an_error_of_a_stream_passes_through_the_cipher(tmp_path, calls):
-    keys, sealed = Keys(key_file(tmp_path)), io.BytesIO()
+    keys, sealed = Keyring(key_file(tmp_path)), io.BytesIO()
     keys.encrypt(io.BytesIO(bytes(300_000)), sealed.write)
     for run, content in ((keys.encrypt, bytes(300_000)), (keys.decrypt, sealed.getvalue())):
         left = iter(range(calls))

@@ -12,9 +12,9 @@ from harness.deadlines import wait_until
 from harness.fakes.s3 import BUCKET, DENIED, PROVIDERS, SECRET, Answer, Cut, Refusal, serving
 from harness.nodes.cluster import page
 from quorate.backup import s3
-from quorate.backup.encryption import Keys
+from quorate.backup.encryption import Keyring
 from quorate.backup.targets import sentence
-from quorate.node.backups import Bucket
+from quorate.node.backups import S3Place
 from quorate.testing import Node
 from quorate.testing.ports import HOST, free_port
 from tests.backup.world import key_file
@@ -76,7 +76,7 @@ def target(server, monkeypatch):
     monkeypatch.setattr(s3, "DELETIONS_MAX", 3)
     server.rules = replace(server.rules, part_bytes_min=PART)
     server.objects["q/a/file"] = b"content"
-    return s3.S3(Bucket(BUCKET, "q/"))
+    return s3.S3(S3Place(BUCKET, "q/"))
 
 
 def assert_target_fails(operation, target):
@@ -92,7 +92,7 @@ def assert_target_fails(operation, target):
 def test_each_provider_behaves_as_a_directory(server, provider, monkeypatch):
     monkeypatch.setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "when_supported")
     server.rules = replace(PROVIDERS[provider], part_bytes_min=PART, page_max=2)
-    target = s3.S3(Bucket(BUCKET, "ü +%2F&/"))
+    target = s3.S3(S3Place(BUCKET, "ü +%2F&/"))
     target.create("a")
     assert not server.requests
     server.objects["ü +%2F&/a/"] = b""
@@ -144,7 +144,7 @@ def test_each_request_is_repeated_for_a_busy_server(server, target, outcome):
 @pytest.mark.parametrize("provider", ["aws", "proxy-without-ranges"])
 def test_a_download_that_is_cut_anywhere_continues(server, target, tmp_path, provider, is_encrypted):
     server.rules = PROVIDERS[provider]
-    keys, content, stored = Keys(key_file(tmp_path) if is_encrypted else None), noise(200_000), io.BytesIO()
+    keys, content, stored = Keyring(key_file(tmp_path) if is_encrypted else None), noise(200_000), io.BytesIO()
     keys.encrypt(io.BytesIO(content), stored.write)
     server.objects["q/a/file"] = stored.getvalue()
 

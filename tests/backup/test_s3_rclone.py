@@ -9,7 +9,7 @@ import pytest
 from harness.deadlines import wait_until
 from harness.fakes.s3 import BUCKET, KEY_ID, SECRET, serving
 from quorate.backup import s3
-from quorate.node.backups import Bucket
+from quorate.node.backups import S3Place
 from quorate.testing.ports import HOST, free_port
 from tests.backup.test_s3 import get, noise, put
 
@@ -34,7 +34,7 @@ def test_a_real_server_accepts_the_signatures_and_checksums(tmp_path, monkeypatc
     with log.open("w") as file, subprocess.Popen(command, stderr=file, env={"PATH": os.environ["PATH"]}) as process:
         try:
             wait_until(lambda: f":{port}" in log.read_text(), "rclone serves")
-            target = s3.S3(Bucket(BUCKET, "some place/"))
+            target = s3.S3(S3Place(BUCKET, "some place/"))
             contents = {"parts": noise(11 << 20), "small": b"x", "whole parts": bytes(10 << 20)}
             for name, content in contents.items():
                 put(target, f"a/{name}", content, block=1 << 20)

@@ -9,11 +9,11 @@ import pytest
 from quorate.backup import note, targets
 from quorate.backup.restore.choice import Unreachable
 from quorate.backup.shipping import shipper, timestamps, writer
-from quorate.backup.shipping.shipper import Refused
+from quorate.backup.shipping.shipper import BackupRefused
 from quorate.backup.shipping.timestamps import Timestamps
 from quorate.node.places import RESTORED_FROM
 from quorate.storage.backup import changes, restoration
-from quorate.storage.backup.changes import Marks, Source, Unreadable
+from quorate.storage.backup.changes import ChangeSource, Marks, Unreadable
 from quorate.storage.db import snapshot
 from tests.backup.world import content_of, write
 
@@ -233,7 +233,7 @@ def test_a_requested_full_backup_fails_with_the_reason(world):
         node.target.error, node.target.only = OSError(errno.EACCES, "Permission denied", "/backups"), only
         made = node.shipper.request_full()
         world.run(2)
-        with pytest.raises(Refused, match="/backups: permission denied"):
+        with pytest.raises(BackupRefused, match="/backups: permission denied"):
             made.result(0)
 
 
@@ -263,7 +263,7 @@ def test_a_replaced_database_is_opened_again(world):
     node, other = world.node("m1"), world.node("m2")
     other.member.put(b"k")
     other.member.state.commit()
-    source = Source(node.config.database_path)
+    source = ChangeSource(node.config.database_path)
     assert 1 == source.marks().revision
     node.member.close()
     snapshot.install(snapshot.create(other.member.state.database).path, source.path)

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from harness import seeds
-from quorate.backup.archive import Archive, BadFile, Locked
-from quorate.backup.catalog import History
+from quorate.backup.archive import Archive, BadFile, KeyMissing
+from quorate.backup.catalog import HistoryCatalog
 from quorate.backup.restore import replay
 from quorate.backup.shipping import retention, timestamps, writer
 from quorate.backup.shipping.duty import Backlog, Duty
@@ -47,7 +47,7 @@ def a_lagging_member_dates_changes(patch):
 
 def a_step_of_the_clock_is_not_noticed(patch):
     patch.setattr(timestamps, "STEP_S", 10**12)
-    patch.setattr(History, "is_ambiguous", lambda *_: False)
+    patch.setattr(HistoryCatalog, "is_ambiguous", lambda *_: False)
 
 
 def the_wall_clock_deletes(patch):
@@ -75,7 +75,7 @@ def an_encrypted_history_counts_as_damaged(patch):
     def unlocked(self, name, write):
         try:
             read(self, name, write)
-        except Locked as error:
+        except KeyMissing as error:
             raise BadFile(name, "is damaged") from error
 
     patch.setattr(Archive, "read", unlocked)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.backup import targets
-from quorate.backup.encryption import Keys
+from quorate.backup.encryption import Keyring
 from quorate.backup.targets import Directory, sentence
 from quorate.node.backups import address_of
 from quorate.node.settings import flags, validation
@@ -191,7 +191,7 @@ def test_an_empty_mount_point_is_not_an_empty_target(target, root, monkeypatch, 
 
 @pytest.mark.parametrize("is_encrypted", [False, True])
 def test_decryption_passes_on_a_failure_at_any_place_and_accepts_short_reads(tmp_path, is_encrypted):
-    keys, stored = Keys(key_file(tmp_path) if is_encrypted else None), io.BytesIO()
+    keys, stored = Keyring(key_file(tmp_path) if is_encrypted else None), io.BytesIO()
     keys.encrypt(io.BytesIO(b"content" * 9), stored.write)
 
     class Source(io.BytesIO):

@@ -11,14 +11,14 @@ import pyrage
 from quorate.backup import catalog
 from quorate.backup.archive import Archive
 from quorate.backup.catalog import Point
-from quorate.backup.encryption import Keys
+from quorate.backup.encryption import Keyring
 from quorate.backup.restore.choice import Restoration
 from quorate.backup.shipping.shipper import Shipper, Surroundings
 from quorate.backup.targets import Directory
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes, restoration
-from quorate.storage.backup.changes import Source
+from quorate.storage.backup.changes import ChangeSource
 from quorate.storage.db import scrub
 from quorate.storage.mvcc import moments
 from quorate.wire.messages import chunks_of
@@ -176,7 +176,7 @@ class Node:
 
 def content_of(database: Path):
     """Revision, compact revision, HashKV, leases, users and the v2 API, keys of leases, and who changed what."""
-    with closing(Source(database)) as source, source.transaction() as connection:
+    with closing(ChangeSource(database)) as source, source.transaction() as connection:
         _, revision, compact_revision = changes.marks_of(connection)
         tables = changes.tables_of(connection)
         attached = connection.execute("SELECT * FROM attachment").fetchall()
@@ -190,7 +190,7 @@ class BackupWorld:
         self.directory = directory
         self.place = directory / "target"
         self.clock = Clock()
-        self.keys = Keys()
+        self.keys = Keyring()
         self.nodes = []
         self.followers = {}
         self._restores = 0

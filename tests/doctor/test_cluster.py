@@ -15,14 +15,14 @@ from quorate.doctor import cluster, cures
 from quorate.doctor.backup import of_backup, without_names
 from quorate.doctor.findings import FAULTS, Finding
 from quorate.doctor.shell import REMARK, Shell
-from quorate.doctor.survey import Report, Survey
-from quorate.node.backup_state import State
+from quorate.doctor.survey import MemberAnswers, Survey
+from quorate.node.backup_state import BackupState
 from tests.doctor import test_member
 
 ROOT = Path(__file__).parents[2]
 
 
-def report(number: int, third: dict[str, Any] | None = None, **facts: Any) -> Report:
+def report(number: int, third: dict[str, Any] | None = None, **facts: Any) -> MemberAnswers:
     """The report of one of three members. A fact that is None is missing."""
     members = [
         {"id": f"a{n}", "name": f"m{n}", "peer_urls": [f"http://m{n}:2"], "client_urls": [f"http://m{n}:1"]}
@@ -33,32 +33,32 @@ def report(number: int, third: dict[str, Any] | None = None, **facts: Any) -> Re
     status = {"member": f"a{number}", "name": f"m{number}", "leader": "a1", "term": 2, "revision": 9}
     status |= {"compact_revision": 1, "db_bytes": 95, "db_bytes_in_use": 95, "quota_bytes": 100}
     status |= {"findings": [own("note", "open")], "backup_age_s": 1, **facts}
-    return Report(f"m{number}:1", {name: fact for name, fact in status.items() if fact is not None}, members)
+    return MemberAnswers(f"m{number}:1", {name: fact for name, fact in status.items() if fact is not None}, members)
 
 
 def own(level: str, kind: str, **facts: Any) -> dict[str, Any]:
     return {"level": level, "type": kind, "text": "text", "facts": facts}
 
 
-def found(*reports: Report, **more: Any) -> list[Finding]:
+def found(*reports: MemberAnswers, **more: Any) -> list[Finding]:
     """By default, each client URL without a report has failed."""
     silent = (member for member in reports[0].members if member["id"] not in [each.id for each in reports])
     more.setdefault("failures", {url: "refused" for member in silent for url in member["client_urls"]})
     return [each for each in cluster.diagnose(Survey(reports, **more)) if each.type != "open"]
 
 
-def alone(**facts: Any) -> Report:
+def alone(**facts: Any) -> MemberAnswers:
     survivor = report(2, DOWN, leader=None, **facts)
     survivor.members[0] |= DOWN
     return survivor
 
 
-def listing(one: Report, *numbers: int) -> Report:
+def listing(one: MemberAnswers, *numbers: int) -> MemberAnswers:
     """The same with only these members."""
     return replace(one, members=[each for each in one.members if int(each["id"][1:]) in numbers])
 
 
-def without_login(one: Report) -> Report:
+def without_login(one: MemberAnswers) -> MemberAnswers:
     return replace(one, members=[each | {"name": "", "peer_urls": [], "client_urls": []} for each in one.members])
 
 
@@ -124,7 +124,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("reports", "kinds"), CASES)
-def test_reports_have_their_findings(reports: list[Report], kinds: list[str]) -> None:
+def test_reports_have_their_findings(reports: list[MemberAnswers], kinds: list[str]) -> None:
     assert kinds == [f"{each.level} {each.type}" for each in found(*reports)]
 
 
@@ -225,7 +225,7 @@ def test_the_alarms_are_not_ended_while_a_member_is_corrupt(in_use: int, other: 
 
 
 OWN = {each.type: each for facts, _ in test_member.CASES for each in test_member.found(**facts)}
-OWN |= {each.type: each for each in of_backup(State(abandoned_history="h", abandoned_revision=9), 0)}
+OWN |= {each.type: each for each in of_backup(BackupState(abandoned_history="h", abandoned_revision=9), 0)}
 OWN |= {kind: Finding("bad", kind, "text") for kind in (*cures.CURES.keys() - OWN.keys(), "of-a-later-release")}
 
 
@@ -254,8 +254,8 @@ def test_a_finding_of_a_member_appears_with_commands_that_exist(kind: str) -> No
 
 @pytest.mark.parametrize(("is_locked", "age_s"), [(True, 0), (False, 0), (False, 99)])
 def test_the_findings_of_the_backup_need_none_of_its_names(is_locked: bool, age_s: int) -> None:
-    texts: dict[str, Any] = {name: "secret" for name, value in asdict(State()).items() if isinstance(value, str)}
-    state = State(is_locked=is_locked, **texts)
+    texts: dict[str, Any] = {name: "secret" for name, value in asdict(BackupState()).items() if isinstance(value, str)}
+    state = BackupState(is_locked=is_locked, **texts)
     hidden = [asdict(each) for each in of_backup(without_names(state), age_s)]
     assert [each.type for each in of_backup(state, age_s)] == [each["type"] for each in hidden]
     advice = found(*TWO, report(3, findings=hidden))

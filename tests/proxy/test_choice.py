@@ -3,12 +3,12 @@
 import random
 from collections import Counter
 
-from quorate.node.srv import Target
+from quorate.node.srv import SrvRecord
 from quorate.proxy.tcp import Choice
 
 
-def target(host: str, priority: int = 0, weight: int = 0) -> Target:
-    return Target(host, 2379, priority, weight, secure=False)
+def target(host: str, priority: int = 0, weight: int = 0) -> SrvRecord:
+    return SrvRecord(host, 2379, priority, weight, secure=False)
 
 
 def hosts(choice: Choice, count: int) -> Counter[str]:

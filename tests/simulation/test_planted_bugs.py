@@ -27,7 +27,7 @@ from quorate.consensus.raft.messages import (
     Vote,
     VoteResp,
 )
-from quorate.consensus.raft.state import State
+from quorate.consensus.raft.state import RaftState
 from tests.simulation.raft_runs import run_seed
 
 SEEDS_MAX = 500
@@ -36,7 +36,7 @@ Plant = Callable[[pytest.MonkeyPatch], None]
 
 
 def commits_old_terms_by_counting(patch: pytest.MonkeyPatch) -> None:
-    def maybe_commit(state: State) -> None:
+    def maybe_commit(state: RaftState) -> None:
         index = quorum.agreed_value(state.conf, {m: p.match_index for m, p in state.progress.items()})
         state.advance_commit(index)
 
@@ -44,11 +44,11 @@ def commits_old_terms_by_counting(patch: pytest.MonkeyPatch) -> None:
 
 
 def sends_votes_before_they_are_durable(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(State, "hold", lambda state, message: state.messages.append(message))
+    patch.setattr(RaftState, "hold", lambda state, message: state.messages.append(message))
 
 
 def acknowledges_before_the_disk_is_done(patch: pytest.MonkeyPatch) -> None:
-    def maybe_acknowledge(state: State) -> None:
+    def maybe_acknowledge(state: RaftState) -> None:
         state.messages.append(AppendAck(state.id, state.leader_id, state.term, state.verified_index))
         state.ack_due = False
 
@@ -56,20 +56,20 @@ def acknowledges_before_the_disk_is_done(patch: pytest.MonkeyPatch) -> None:
 
 
 def leader_counts_itself_before_its_disk_is_done(patch: pytest.MonkeyPatch) -> None:
-    original = State.append_own
+    original = RaftState.append_own
 
-    def append_own(state: State, kind: int, payload: bytes) -> int:
+    def append_own(state: RaftState, kind: int, payload: bytes) -> int:
         index = original(state, kind, payload)
         state.progress[state.id].maybe_advance(index)
         return index
 
-    patch.setattr(State, "append_own", append_own)
+    patch.setattr(RaftState, "append_own", append_own)
 
 
 def confirms_reads_without_asking(patch: pytest.MonkeyPatch) -> None:
     original = replication.start_reads
 
-    def start_reads(state: State) -> None:
+    def start_reads(state: RaftState) -> None:
         original(state)
         for progress in state.progress.values():
             progress.read_seq = state.read_rounds.seq
@@ -81,7 +81,7 @@ def confirms_reads_without_asking(patch: pytest.MonkeyPatch) -> None:
 def accepts_any_late_answer_as_confirmation(patch: pytest.MonkeyPatch) -> None:
     original = replication.on_heartbeat_ack
 
-    def on_heartbeat_ack(state: State, message: HeartbeatAck) -> None:
+    def on_heartbeat_ack(state: RaftState, message: HeartbeatAck) -> None:
         original(state, message._replace(read_seq=state.read_rounds.seq))
 
     patch.setitem(core._STEPS, HeartbeatAck, on_heartbeat_ack)
@@ -90,7 +90,7 @@ def accepts_any_late_answer_as_confirmation(patch: pytest.MonkeyPatch) -> None:
 def serves_reads_before_the_no_op_is_committed(patch: pytest.MonkeyPatch) -> None:
     original = replication.start_reads
 
-    def start_reads(state: State) -> None:
+    def start_reads(state: RaftState) -> None:
         start, state.term_start_index = state.term_start_index, 0
         original(state)
         state.term_start_index = start
@@ -99,7 +99,7 @@ def serves_reads_before_the_no_op_is_committed(patch: pytest.MonkeyPatch) -> Non
 
 
 def answers_followers_without_a_quorum(patch: pytest.MonkeyPatch) -> None:
-    def on_read_req(state: State, message: ReadReq) -> None:
+    def on_read_req(state: RaftState, message: ReadReq) -> None:
         if state.role is Role.LEADER and state.commit_index >= state.term_start_index:
             answer = ReadResp(state.id, message.from_id, state.term, message.ctx, state.commit_index)
             state.messages.append(answer)
@@ -112,7 +112,7 @@ def votes_for_incomplete_logs(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_twice_in_a_term(patch: pytest.MonkeyPatch) -> None:
-    def on_vote(state: State, message: Message) -> None:
+    def on_vote(state: RaftState, message: Message) -> None:
         state.hold(VoteResp(state.id, message.from_id, state.term, True))
 
     patch.setitem(core._STEPS, Vote, on_vote)
@@ -129,7 +129,7 @@ def replaces_entries_that_are_equal(patch: pytest.MonkeyPatch) -> None:
 def commits_entries_that_it_has_not_compared(patch: pytest.MonkeyPatch) -> None:
     original = replication.on_append
 
-    def on_append(state: State, message: Any) -> None:
+    def on_append(state: RaftState, message: Any) -> None:
         original(state, message)
         state.advance_commit(min(message.commit, state.log.last_index))
 
@@ -150,7 +150,7 @@ def ignores_the_old_half_of_a_joint_configuration(patch: pytest.MonkeyPatch) -> 
 
 
 def installs_old_snapshots(patch: pytest.MonkeyPatch) -> None:
-    def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
+    def on_install_snapshot(state: RaftState, message: InstallSnapshot) -> None:
         replication.follow_leader(state, message.from_id)
         state.commit_index = min(state.commit_index, message.snapshot.index - 1)
         state.restore(message.snapshot)

@@ -11,7 +11,7 @@ from quorate.proto import rpc_pb2
 from quorate.storage import snapshots
 from quorate.storage.db import snapshot
 from quorate.storage.db.database import Database
-from quorate.storage.mvcc.events import History
+from quorate.storage.mvcc.events import EventRead
 from quorate.wire.messages import SNAPSHOT_POSITION, Kind, Op, pack_command, unpack_results
 from quorate.wire.watching import HISTORY_READ
 from tests.storage.ring import Ring, get, put
@@ -69,14 +69,14 @@ def test_a_long_read_of_history_delays_no_other_work(ring: Ring, monkeypatch: py
     """etcd #22264: writes waited nine tenths of the time while a watcher caught up."""
     go_on = threading.Event()
     begun = threading.Event()
-    read = History.read
+    read = EventRead.read
 
-    def slow(history: History) -> bytes:
+    def slow(history: EventRead) -> bytes:
         begun.set()
         assert go_on.wait(WITHIN_S), "storage waits for the read"
         return read(history)
 
-    monkeypatch.setattr(History, "read", slow)
+    monkeypatch.setattr(EventRead, "read", slow)
     try:
         ring.entry(put(b"a", b"1"))
         ring.results()

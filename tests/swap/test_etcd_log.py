@@ -6,7 +6,7 @@ from harness.fuzzing.readers.etcd_log import METADATA, entry, message, segment
 from quorate.swap import etcd_log
 from quorate.swap.etcd_log import DamagedEtcdLog, RecordType
 from quorate.swap.etcd_member import unapplied
-from quorate.swap.refusal import Refused
+from quorate.swap.refusal import SwapRefused
 
 LARGE = b"\x22" * 2000
 
@@ -101,5 +101,5 @@ def test_the_entries_after_a_database_are_found(read, records, applied, expected
     ],
 )
 def test_a_log_that_does_not_continue_the_database_is_refused(read, records, applied):
-    with pytest.raises((Refused, DamagedEtcdLog)):
+    with pytest.raises((SwapRefused, DamagedEtcdLog)):
         unapplied(read(whole(*records)), *applied)

@@ -11,7 +11,7 @@ from quorate.storage.machine.apply import Applier
 from quorate.storage.machine.state import State
 from quorate.swap import dry_run
 from quorate.swap.etcd_log import EtcdEntry
-from quorate.swap.refusal import Refused
+from quorate.swap.refusal import SwapRefused
 from quorate.swap.translation import translate
 from quorate.wire.messages import chunks_of
 
@@ -76,7 +76,7 @@ def test_the_bytes_of_a_translation_never_change(data, kind, payload):
     ],
 )
 def test_an_entry_without_an_exact_counterpart_is_refused(data, kind, reason):
-    with pytest.raises(Refused, match=reason):
+    with pytest.raises(SwapRefused, match=reason):
         translated(data, kind)
 
 
@@ -99,7 +99,7 @@ def test_a_granted_lease_expires_like_one_from_the_database(tmp_path):
     ],
 )
 def test_an_entry_that_only_some_versions_allow_is_refused(tmp_path, log):
-    with pytest.raises(Refused, match="versions of etcd differ"):
+    with pytest.raises(SwapRefused, match="versions of etcd differ"):
         dry_run.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 
@@ -119,7 +119,7 @@ def test_a_grant_that_etcd_may_store_otherwise_is_refused(tmp_path, ranges, is_r
         log.append(
             request(1203, rpc.AuthRoleGrantPermissionRequest(name="r", perm={"key": key, "range_end": range_end}))
         )
-    with pytest.raises(Refused, match="versions of etcd differ") if is_refused else nullcontext():
+    with pytest.raises(SwapRefused, match="versions of etcd differ") if is_refused else nullcontext():
         dry_run.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 
@@ -152,7 +152,7 @@ MAY_WRITE_K = [
 )
 def test_a_transaction_is_in_doubt_only_if_some_version_allows_it(tmp_path, disputed, denied_by_all):
     log = [*AUTH, *MAY_WRITE_K, request(6, rpc.TxnRequest(success=[disputed], **denied_by_all), b"guest")]
-    with nullcontext() if denied_by_all else pytest.raises(Refused, match="versions of etcd differ"):
+    with nullcontext() if denied_by_all else pytest.raises(SwapRefused, match="versions of etcd differ"):
         dry_run.check(tmp_path / "db", [translated(data) for data in log], is_guarded=False)
 
 

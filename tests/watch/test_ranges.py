@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.watch.groups import Fan, Group, Stream, Worker
+from quorate.watch.groups import ClientStream, Fan, Group, Worker
 from quorate.watch.ranges import LENGTHS_MAX, Ranges
 from quorate.wire.ranges import OPEN_END, prefix_end
 from quorate.wire.watching import HANDLE_BYTES
@@ -93,7 +93,7 @@ def test_a_fan_has_the_same_content_as_a_list(seed: int) -> None:
 def test_a_stream_finds_its_group_among_those_of_other_streams() -> None:
     worker = Worker(lambda *_: None)
     fan = fan_of(worker)
-    groups = [Group(number, Stream(number), fan_of(worker), 1) for number in range(1, 50)]
+    groups = [Group(number, ClientStream(number), fan_of(worker), 1) for number in range(1, 50)]
     for group in groups:
         assert fan.of_stream(group.stream) is None
         fan.add(group)

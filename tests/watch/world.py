@@ -13,7 +13,7 @@ from random import Random
 from struct import unpack_from
 
 from quorate.api.calls.watches import Watches
-from quorate.api.v3rpc.watch_stream import Answered, Stream
+from quorate.api.v3rpc.watch_stream import Answered, WatchCall
 from quorate.proto import kv_pb2, rpc_pb2
 from quorate.watch.broadcaster import Hub
 from quorate.watch.groups import Worker
@@ -142,7 +142,7 @@ class Client:
     room: int = 1 << 60  # bytes that it accepts before it blocks
 
     def __post_init__(self) -> None:
-        self.stream = Stream(self.world.watches, self.world.ask, self, REQUEST_BYTES_MAX)
+        self.stream = WatchCall(self.world.watches, self.world.ask, self, REQUEST_BYTES_MAX)
 
     def write(self, messages: bytes) -> bool:
         for message in split(messages):

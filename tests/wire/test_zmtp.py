@@ -7,16 +7,16 @@ import pytest
 
 from harness import seeds
 from quorate.wire import zmtp
-from quorate.wire.zmtp import MESSAGE, PULL, PUSH, Connection, ProtocolError, pack_header
+from quorate.wire.zmtp import MESSAGE, PULL, PUSH, ProtocolError, ZmtpConnection, pack_header
 
 
 def framed(message: bytes) -> bytes:
     return pack_header(MESSAGE, len(message)) + message
 
 
-def greeted() -> Connection:
-    connection = Connection(PULL, PUSH)
-    assert [] == connection.feed(Connection(PUSH, PULL).opening)
+def greeted() -> ZmtpConnection:
+    connection = ZmtpConnection(PULL, PUSH)
+    assert [] == connection.feed(ZmtpConnection(PUSH, PULL).opening)
     return connection
 
 
@@ -27,9 +27,9 @@ def test_both_ends_are_ready_after_the_greetings() -> None:
 def test_messages_are_the_same_in_whatever_pieces_they_arrive() -> None:
     rng = random.Random(seeds.fixed(5))
     messages = [rng.randbytes(rng.choice((0, 1, 255, 256, 70_000))) for _ in range(50)]
-    data = Connection(PUSH, PULL).opening + b"".join(map(framed, messages))
+    data = ZmtpConnection(PUSH, PULL).opening + b"".join(map(framed, messages))
     for piece_max in (1, 7, 300, 1 << 17):
-        connection = Connection(PULL, PUSH)
+        connection = ZmtpConnection(PULL, PUSH)
         arrived, position = [], 0
         while position < len(data):
             size = rng.randint(1, piece_max)
@@ -62,20 +62,20 @@ def test_the_time_for_a_large_message_is_proportional_to_its_size() -> None:
     [
         (b"GET / HTTP/1.1\r\n" + bytes(64), "no greeting"),
         (b"\xff" + bytes(8) + b"\x7f\x01" + bytes(53), "no greeting"),
-        (Connection(PUSH, PULL).opening.replace(b"NULL", b"PLAIN"), "mechanism"),
-        (Connection(PULL, PUSH).opening, "socket type"),
-        (Connection(PUSH, PULL).opening[:64] + b"\x00\x01x", "before READY"),
-        (Connection(PUSH, PULL).opening[:64] + b"\x04\x06\x05ERROR", "another command"),
-        (Connection(PUSH, PULL).opening + b"\x01\x01x", "in parts"),
+        (ZmtpConnection(PUSH, PULL).opening.replace(b"NULL", b"PLAIN"), "mechanism"),
+        (ZmtpConnection(PULL, PUSH).opening, "socket type"),
+        (ZmtpConnection(PUSH, PULL).opening[:64] + b"\x00\x01x", "before READY"),
+        (ZmtpConnection(PUSH, PULL).opening[:64] + b"\x04\x06\x05ERROR", "another command"),
+        (ZmtpConnection(PUSH, PULL).opening + b"\x01\x01x", "in parts"),
     ],
 )
 def test_another_protocol_is_refused(opening: bytes, complaint: str) -> None:
     with pytest.raises(ProtocolError, match=complaint):
-        Connection(PULL, PUSH).feed(opening)
+        ZmtpConnection(PULL, PUSH).feed(opening)
 
 
 def test_the_type_of_the_socket_is_found_among_other_properties() -> None:
     body = b"\x05READY\x08Identity" + bytes(4) + b"\x0bSOCKET-TYPE\x00\x00\x00\x04PUSH"
-    connection = Connection(PULL, PUSH)
-    connection.feed(Connection(PUSH, PULL).opening[:64] + bytes((zmtp._COMMAND, len(body))) + body)
+    connection = ZmtpConnection(PULL, PUSH)
+    connection.feed(ZmtpConnection(PUSH, PULL).opening[:64] + bytes((zmtp._COMMAND, len(body))) + body)
     assert connection.is_ready

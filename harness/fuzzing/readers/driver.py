@@ -20,7 +20,7 @@ from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers import raft as of_raft
 from quorate.consensus.cluster.attributes import AttributePublisher, Gate
-from quorate.consensus.cluster.calls import Calls, Reports
+from quorate.consensus.cluster.calls import ClusterCalls, Reports
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
 from quorate.consensus.loop.driver import Driver
@@ -164,7 +164,7 @@ class World:
         gate = Gate(driver.replica)
         reports = Reports(lambda: driver.stream.applied_index, list, str, driver.snapshots.send)
         rules = Rules(strict=True, learners_max=1)
-        self.calls = Calls(driver.replica, rules, gate, driver.reads, driver.direct_reads, reports)
+        self.calls = ClusterCalls(driver.replica, rules, gate, driver.reads, driver.direct_reads, reports)
         publisher = AttributePublisher(driver.replica, gate, "one", ["http://m1:2379"], driver.roles.on_published)
         self.on_tick = publisher.propose_missing
         self.applied_index = 0

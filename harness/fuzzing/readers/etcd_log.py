@@ -12,7 +12,7 @@ from harness.fuzzing.scratch import file
 from harness.fuzzing.scratch import world as world
 from quorate.swap import etcd_log
 from quorate.swap.etcd_log import DamagedEtcdLog, RecordType
-from quorate.swap.refusal import Refused
+from quorate.swap.refusal import SwapRefused
 from quorate.swap.translation import translate
 from quorate.wire.varints import varint
 
@@ -82,6 +82,6 @@ def run(data: bytes) -> bool:
         return False
     for number, found in enumerate(log.entries):
         assert found.index == log.entries[0].index + number
-        with suppress(Refused):
+        with suppress(SwapRefused):
             assert translate(found)[:2] == found[:2]
     return True

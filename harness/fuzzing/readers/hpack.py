@@ -10,7 +10,7 @@ from hpack.exceptions import HPACKError
 from harness.fakes.http2_peer import PUT, UNARY, request_headers
 from harness.fuzzing.octets import Octets
 from quorate.api.http2.heads import HeadDecoder
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto.frames import ConnectionFailure
 
 
@@ -29,7 +29,7 @@ def seeds() -> list[bytes]:
 def run(data: bytes) -> bool:
     """Decode each block with both decoders."""
     octets = Octets(data)
-    plain, decoder, judging = Decoder(), HeadDecoder(Limits(), UNARY), HeadDecoder(Limits(), UNARY)
+    plain, decoder, judging = Decoder(), HeadDecoder(ConnectionLimits(), UNARY), HeadDecoder(ConnectionLimits(), UNARY)
     plain.max_header_list_size = decoder._decoder.max_header_list_size
     while not octets.is_empty:
         block = octets.some()

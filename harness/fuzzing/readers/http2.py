@@ -12,9 +12,9 @@ import hyperframe.exceptions
 
 from harness.fakes.http2_peer import PUT, SESSION, UNARY, WATCH, RawClient, message, request_headers, split_frames
 from harness.fuzzing.octets import Octets
-from quorate.api.http2.connection import Connection
+from quorate.api.http2.connection import Http2Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto import frames
 
 START: Final = frames.PREFACE + frames.settings({})
@@ -126,7 +126,7 @@ Seen = list[tuple[int, int, bytes, bytes]]
 
 def _read(said: bytes, cut: int) -> tuple[str, Seen]:
     """The engine's events if nothing is answered, and its final error."""
-    server = Connection(Limits(), UNARY, now=0.0)
+    server = Http2Connection(ConnectionLimits(), UNARY, now=0.0)
     events: Seen = []
     output = server.sender.output()
     for at in range(0, len(said), cut):
@@ -140,7 +140,7 @@ def _read(said: bytes, cut: int) -> tuple[str, Seen]:
     return (goodbye[4:].hex() if server.closed else ""), events
 
 
-def _check_books(events: Seen, server: Connection) -> None:
+def _check_books(events: Seen, server: Http2Connection) -> None:
     """Each call starts once and ends once, without events afterwards. When the client leaves, all open calls are
     reported.
     """
@@ -161,7 +161,7 @@ def _check_books(events: Seen, server: Connection) -> None:
 
 def _answer(said: bytes, cut: int) -> None:
     """The same conversation with answers and a moving clock."""
-    server = Connection(Limits(), UNARY, now=0.0)
+    server = Http2Connection(ConnectionLimits(), UNARY, now=0.0)
     output = server.sender.output()
     now = 0.0
     for at in range(0, len(said), cut):
@@ -177,7 +177,7 @@ def _answer(said: bytes, cut: int) -> None:
     assert server.streams.queued_bytes == server.streams.partial_bytes == 0
 
 
-def _answer_event(server: Connection, event: Event) -> None:
+def _answer_event(server: Http2Connection, event: Event) -> None:
     kind, stream_id, _, body = event
     if kind == CALL and len(body) % 3 == 0:
         server.sender.respond(stream_id, b"reply" * len(body))
@@ -193,7 +193,7 @@ def _compare_with_h2(said: bytes, events: Seen, goodbye: str) -> None:
     """If the library accepts the whole conversation, the engine's events must match what the library read."""
     if goodbye:
         return
-    settings = Limits()
+    settings = ConnectionLimits()
     twin = h2.connection.H2Connection(h2.config.H2Configuration(client_side=False, header_encoding=None))
     twin.local_settings.initial_window_size = settings.stream_window_bytes
     twin.local_settings.max_concurrent_streams = settings.concurrent_streams_max

@@ -33,7 +33,7 @@ EXAMPLES: Final[list[PeerMessage]] = [
     frames.Call(*WAY, 3, 4, b"body"),
     frames.CallReply(*WAY, 3, 0, b"body"),
     frames.ConditionQuery(*WAY),
-    frames.Condition(*WAY, 3, True),
+    frames.ConditionReply(*WAY, 3, True),
     frames.SnapshotMeta(*WAY, b"{}"),
     frames.SnapshotChunk(*WAY, 0, 1, b"data"),
     frames.SnapshotAck(*WAY, 3),

@@ -115,7 +115,7 @@ class StreamRoute(NamedTuple):
     """A method with a stream on either side.
 
     `open(context, responses, done)` may raise CallFailed. It must not use `responses` or `done` before it has returned.
-    `Calls` enforces deadlines and the require-leader option by cancelling the stream.
+    `NodeCalls` enforces deadlines and the require-leader option by cancelling the stream.
     """
 
     open: OpenStream
@@ -137,7 +137,7 @@ class CallLimits:
             raise CallFailed(errors.REQUEST_TOO_LARGE)
 
 
-class Calls:
+class NodeCalls:
     """The single entry point for calls into the node. Implements `protocols.Calls`."""
 
     def __init__(

@@ -51,7 +51,7 @@ class Verifier(Protocol):
     def verify(self, token: str, now_s: float) -> Caller: ...
 
 
-class Session:
+class KnownToken:
     """A token that was found valid."""
 
     __slots__ = ("identity", "is_used")
@@ -70,7 +70,7 @@ class Callers:
         self._ring = ring
         self._verifier = verifier
         self._interval_s = JWT_CHECK_S if verifier is not None else token_ttl_s / REFRESHES
-        self._sessions: dict[str, Session] = {}
+        self._sessions: dict[str, KnownToken] = {}
         self._lookups: dict[str, list[tuple[Claim, Then]]] = {}
         self._waiting = 0  # waiting calls, for all tokens
         self._is_ticking = False
@@ -139,13 +139,13 @@ class Callers:
     def _named(self, claim: Claim) -> bytes:
         return Caller(claim.common_name, self.state.revision).pack()
 
-    def _verified(self, verifier: Verifier, token: str) -> Session:
+    def _verified(self, verifier: Verifier, token: str) -> KnownToken:
         """The session of a JWT, which is verified once in JWT_CHECK_S."""
-        session = Session(verifier.verify(token, system.clock.time()).pack())
+        session = KnownToken(verifier.verify(token, system.clock.time()).pack())
         self._remember(token, session)
         return session
 
-    def _remember(self, token: str, session: Session) -> None:
+    def _remember(self, token: str, session: KnownToken) -> None:
         if len(self._sessions) >= SESSIONS_MAX:
             del self._sessions[next(iter(self._sessions))]
         self._sessions[token] = session
@@ -168,7 +168,7 @@ class Callers:
             self._query_storage(token, is_first=False)
             return
         if not error:
-            self._remember(token, Session(identity))
+            self._remember(token, KnownToken(identity))
         claims = self._lookups.pop(token, [])
         self._waiting -= len(claims)
         for claim, then in claims:

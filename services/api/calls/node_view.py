@@ -5,7 +5,7 @@ from typing import NamedTuple, Protocol
 from quorate.proto import rpc_pb2
 
 
-class Report(NamedTuple):
+class MetricsReport(NamedTuple):
     """The metrics of one process as Prometheus text."""
 
     text: str

@@ -10,8 +10,8 @@ from typing import Final
 
 from google.protobuf.wrappers_pb2 import StringValue
 
-from quorate.api.calls.dispatch import NODE_CONTEXT, Calls
-from quorate.api.calls.node_view import Report
+from quorate.api.calls.dispatch import NODE_CONTEXT, NodeCalls
+from quorate.api.calls.node_view import MetricsReport
 from quorate.api.calls.protocols import Done, awaited
 from quorate.api.calls.ring import Ring
 from quorate.node.process import scoreboard
@@ -32,7 +32,7 @@ _WORKER_REQUEST: Final = Struct("<QB")  # request id, the requesting worker
 class ThisNode:
     """Implements `node_view.NodeView` over the ring."""
 
-    def __init__(self, ring: Ring, calls: Calls, other_workers: OtherWorkers) -> None:
+    def __init__(self, ring: Ring, calls: NodeCalls, other_workers: OtherWorkers) -> None:
         self._ring = ring
         self._other_workers = other_workers
         self._calls = calls
@@ -94,7 +94,7 @@ class ThisNode:
         """The texts of `reports`."""
         return [report.text for report in await self.reports()]
 
-    async def reports(self) -> list[Report]:
+    async def reports(self) -> list[MetricsReport]:
         """The metrics of the other processes. One that is down, hangs, restarts, or is silent for STATISTICS_TIMEOUT_S,
         is missing.
         """
@@ -117,7 +117,7 @@ class ThisNode:
             self._pending.pop(number, None)
         now = scoreboard.starts()
         return [
-            Report(text.result(), program, starts.get(program, 0))
+            MetricsReport(text.result(), program, starts.get(program, 0))
             for program, text in texts.items()
             if text.done() and starts.get(program) == now.get(program)
         ]

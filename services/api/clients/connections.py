@@ -16,7 +16,7 @@ from quorate.api.calls.dispatch import NO_CONTEXT
 from quorate.api.calls.identities import NAME_LETTERS_MAX, user_of
 from quorate.api.clients.prefixes import key_in, prefix_of
 from quorate.api.clients.shares import Shares
-from quorate.api.clients.usage import Client, Usages
+from quorate.api.clients.usage import ClientIdentity, Usages
 from quorate.api.http2.events import Event
 
 SETTLED_CALLS: Final = 251  # a prime, so that the samples do not follow a cycle in a client's calls
@@ -32,7 +32,7 @@ class ClientConnection:
         peer = transport.get_extra_info("peername")
         self.address = str(peer[0]).removeprefix("::ffff:") if isinstance(peer, tuple) else "unix"
         self.transport: asyncio.Transport | None = transport  # None after the end
-        self.client: Client | None = None  # of its latest call
+        self.client: ClientIdentity | None = None  # of its latest call
         self.prefix = b""  # of its latest known key
         self.watches = 0  # HTTP requests that wait for changes
         self.is_spared = False  # it carries the request to disconnect a client
@@ -54,7 +54,7 @@ class Clients:
         self.connections: WeakSet[ClientConnection] = WeakSet()  # those that have made a call; the ports own them
         self.disconnected = 0  # connections that an operator has closed
 
-    def open_connections(self, now: float) -> list[tuple[Client, ClientConnection]]:
+    def open_connections(self, now: float) -> list[tuple[ClientIdentity, ClientConnection]]:
         """The open connections with their clients. Their load is settled."""
         connections = [one for one in self.connections if one.transport is not None and not one.transport.is_closing()]
         for connection in connections:
@@ -101,7 +101,7 @@ class Meter(ClientConnection):
         key = self._sample() if self.events else b""
         if self.calls or self.client is not None:  # else the connection has only plain requests, which count themselves
             self._user = user_of(self.context) or self._user
-            self.client = Client(self.address, self._user, GRPC)
+            self.client = ClientIdentity(self.address, self._user, GRPC)
             usage = self._clients.usages.of(self.client, now)
             usage.calls += self.calls
             usage.refused += self.refused

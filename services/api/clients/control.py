@@ -18,14 +18,14 @@ from struct import Struct
 from struct import error as StructError  # noqa: N812 - it is one
 from typing import Any, Final, NamedTuple
 
-from quorate.api.calls.dispatch import Calls, Deferred
+from quorate.api.calls.dispatch import Deferred, NodeCalls
 from quorate.api.calls.gate import Gate
 from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
 from quorate.api.clients.connections import Clients
 from quorate.api.clients.reports import Row, rows_of, summed
-from quorate.api.clients.usage import Client
+from quorate.api.clients.usage import ClientIdentity
 from quorate.node import logs
 from quorate.wire import errors, limits, system
 from quorate.wire.errors import CallFailed, Code
@@ -56,14 +56,14 @@ class Examined(NamedTuple):
     clock_s: tuple[float, float]  # bounds of its clock minus ours
 
 
-class Target(NamedTuple):
+class ClientFilter(NamedTuple):
     """The clients to disconnect. None matches all."""
 
     address: str
     user: str | None = None
     api: str | None = None
 
-    def matches(self, client: Client) -> bool:
+    def matches(self, client: ClientIdentity) -> bool:
         return all(wanted in (None, found) for wanted, found in zip(self, client, strict=True))
 
 
@@ -97,7 +97,14 @@ class ClientControl:
     """This is api worker `worker` of `workers`."""
 
     def __init__(
-        self, ring: Ring, calls: Calls, node: ThisNode, clients: Clients, worker: int, workers: int, examine: Examine
+        self,
+        ring: Ring,
+        calls: NodeCalls,
+        node: ThisNode,
+        clients: Clients,
+        worker: int,
+        workers: int,
+        examine: Examine,
     ) -> None:
         self._examine = examine
         self._examinations: set[asyncio.Task[None]] = set()
@@ -133,7 +140,7 @@ class ClientControl:
         """The clients of each member. Raises CallFailed."""
         return await self._ask({})
 
-    async def disconnect(self, target: Target, by: str) -> list[Answers]:
+    async def disconnect(self, target: ClientFilter, by: str) -> list[Answers]:
         """Close the connections of some clients on each member. `by` is for the log. Raises CallFailed."""
         return await self._ask({"close": target, "by": by})
 
@@ -180,7 +187,9 @@ class ClientControl:
 
         def receive(member_id: int, fields: Fields) -> None:
             answers = members[member_id]
-            answers.rows[int(fields["worker"])] = [Row(Client(*client), *rest) for client, *rest in fields["rows"]]
+            answers.rows[int(fields["worker"])] = [
+                Row(ClientIdentity(*client), *rest) for client, *rest in fields["rows"]
+            ]
             answers.workers = int(fields["workers"])
             answers.closed += int(fields["closed"])
             if not any(each.is_awaited for each in members.values()):
@@ -229,12 +238,16 @@ class ClientControl:
 
     def _answer(self, question: Fields) -> Fields:
         if "close" in question:
-            return {**self._place, "rows": [], "closed": self._close(Target(*question["close"]), str(question["by"]))}
+            return {
+                **self._place,
+                "rows": [],
+                "closed": self._close(ClientFilter(*question["close"]), str(question["by"])),
+            }
         rows = rows_of(self._clients, self._ring.now())[:ROWS_MAX]
         return {**self._place, "rows": [astuple(row) for row in rows], "closed": 0}
 
-    def _close(self, target: Target, by: str) -> int:
-        closed: dict[Client, int] = {}
+    def _close(self, target: ClientFilter, by: str) -> int:
+        closed: dict[ClientIdentity, int] = {}
         for client, connection in self._clients.open_connections(self._ring.now()):
             if target.matches(client) and not connection.is_spared and connection.transport is not None:
                 connection.transport.abort()

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from quorate.api.clients.connections import Clients
-from quorate.api.clients.usage import Client
+from quorate.api.clients.usage import ClientIdentity
 
 CALL_BYTES: Final = 10 * 1024  # in the order of clients, this traffic weighs as much as one call
 
@@ -17,7 +17,7 @@ CALL_BYTES: Final = 10 * 1024  # in the order of clients, this traffic weighs as
 class Row:
     """One client. Rates are per second."""
 
-    client: Client
+    client: ClientIdentity
     calls: float = 0.0
     refused: float = 0.0
     received_bytes: float = 0.0
@@ -69,7 +69,7 @@ def rows_of(clients: Clients, now: float) -> list[Row]:
 
 def summed(rows: Iterable[Row]) -> list[Row]:
     """One row for each client."""
-    sums: dict[Client, Row] = {}
+    sums: dict[ClientIdentity, Row] = {}
     for row in rows:
         sums.setdefault(row.client, Row(row.client)).add(row)
     return list(sums.values())

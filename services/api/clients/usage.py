@@ -17,7 +17,7 @@ CLIENTS_MAX: Final = 4_096  # of one period, with at most two kilobytes each; fu
 PREFIXES_MAX: Final = 8  # of one client; a prefix with more than an eighth of its calls is certainly among them
 
 
-class Client(NamedTuple):
+class ClientIdentity(NamedTuple):
     """The sender of calls."""
 
     address: str
@@ -25,7 +25,7 @@ class Client(NamedTuple):
     api: str  # grpc, gateway, v1, v2, or http for probes and other pages
 
 
-OTHERS: Final = Client("others", "", "")
+OTHERS: Final = ClientIdentity("others", "", "")
 
 
 @dataclass(slots=True)
@@ -59,10 +59,10 @@ class Usages:
 
     def __init__(self) -> None:
         self._period = 0.0
-        self._current: dict[Client, Usage] = {}
-        self._before: dict[Client, Usage] = {}
+        self._current: dict[ClientIdentity, Usage] = {}
+        self._before: dict[ClientIdentity, Usage] = {}
 
-    def of(self, client: Client, now: float) -> Usage:
+    def of(self, client: ClientIdentity, now: float) -> Usage:
         """The sums to which the present load of a client is added."""
         if now // PERIOD_S != self._period:
             self._advance(now)
@@ -71,10 +71,10 @@ class Usages:
             usage = self._current.setdefault(client if len(self._current) < CLIENTS_MAX else OTHERS, Usage())
         return usage
 
-    def recent(self, now: float) -> tuple[dict[Client, Usage], float]:
+    def recent(self, now: float) -> tuple[dict[ClientIdentity, Usage], float]:
         """The sums of both periods, and the seconds that they cover."""
         self._advance(now)
-        sums: dict[Client, Usage] = {}
+        sums: dict[ClientIdentity, Usage] = {}
         for period in (self._before, self._current):
             for client, usage in period.items():
                 sums.setdefault(client, Usage()).add(usage)

@@ -12,7 +12,7 @@ from quorate.api.calls import faults
 from quorate.api.calls.dispatch import Context, Responses, Route, StreamRoute
 from quorate.api.calls.protocols import CallStream, StreamDone
 from quorate.api.concurrency.feed import Compacted, Feed
-from quorate.api.concurrency.recipes import Keys, Recipes, first_created, is_created_at
+from quorate.api.concurrency.recipes import RecipeKeys, Recipes, first_created, is_created_at
 from quorate.proto import kv_pb2
 from quorate.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse
 from quorate.proto.v3election_pb2 import (
@@ -31,7 +31,7 @@ from quorate.wire.errors import CallFailed, Code, EtcdError
 from quorate.wire.ranges import prefix_end
 
 
-class Election:
+class ElectionService:
     """The service. Its key layout is etcd's, so it works together with the elections of etcd's client libraries."""
 
     def __init__(self, recipes: Recipes) -> None:
@@ -49,7 +49,7 @@ class Election:
     def streams(self) -> dict[str, StreamRoute]:
         return {"/v3electionpb.Election/Observe": StreamRoute(self.observe, is_lasting=True, follows_events=True)}
 
-    async def campaign(self, keys: Keys, request: CampaignRequest) -> CampaignResponse:
+    async def campaign(self, keys: RecipeKeys, request: CampaignRequest) -> CampaignResponse:
         """Create a candidate key and wait for leadership."""
         waiter = await self._recipes.waiter(keys, request.lease, request.name)
         taken = await self._recipes.enqueue(waiter, request.value)
@@ -63,18 +63,18 @@ class Election:
         await self._recipes.turn(waiter)
         return CampaignResponse(header=taken.header, leader=leader)
 
-    async def proclaim(self, keys: Keys, request: ProclaimRequest) -> ProclaimResponse:
+    async def proclaim(self, keys: RecipeKeys, request: ProclaimRequest) -> ProclaimResponse:
         """Change the leader's value, if the caller still leads."""
         _check_leader(request)
         return ProclaimResponse(header=(await _proclaim(keys, request.leader, request.value)).header)
 
-    async def leader(self, keys: Keys, request: LeaderRequest) -> LeaderResponse:
+    async def leader(self, keys: RecipeKeys, request: LeaderRequest) -> LeaderResponse:
         found = await keys.get(first_created(request.name + b"/"))
         if not found.kvs:
             raise CallFailed(errors.ELECTION_NO_LEADER)
         return LeaderResponse(header=found.header, kv=found.kvs[0])
 
-    async def resign(self, keys: Keys, request: ResignRequest) -> ResignResponse:
+    async def resign(self, keys: RecipeKeys, request: ResignRequest) -> ResignResponse:
         """Resign leadership. Does nothing if the caller does not lead."""
         _check_leader(request)
         return ResignResponse(header=(await _resign(keys, request.leader)).header)
@@ -86,7 +86,7 @@ class Election:
 class _Observation:
     """One Observe call: sends the current leader, all of its proclamations, then the next leader."""
 
-    def __init__(self, recipes: Recipes, keys: Keys, responses: Responses, done: StreamDone) -> None:
+    def __init__(self, recipes: Recipes, keys: RecipeKeys, responses: Responses, done: StreamDone) -> None:
         self._recipes = recipes
         self._keys = keys
         self._responses = responses
@@ -155,7 +155,7 @@ class _Observation:
         self._responses.send(LeaderResponse(header=header, kv=leader).SerializeToString())
 
 
-async def _proclaim(keys: Keys, leader: LeaderKey, value: bytes) -> TxnResponse:
+async def _proclaim(keys: RecipeKeys, leader: LeaderKey, value: bytes) -> TxnResponse:
     put = RequestOp(request_put=PutRequest(key=leader.key, value=value, lease=leader.lease))
     done = await keys.txn(TxnRequest(compare=[is_created_at(leader.key, leader.rev)], success=[put]))
     if not done.succeeded:
@@ -163,7 +163,7 @@ async def _proclaim(keys: Keys, leader: LeaderKey, value: bytes) -> TxnResponse:
     return done
 
 
-async def _resign(keys: Keys, leader: LeaderKey) -> TxnResponse:
+async def _resign(keys: RecipeKeys, leader: LeaderKey) -> TxnResponse:
     delete = RequestOp(request_delete_range=DeleteRangeRequest(key=leader.key))
     return await keys.txn(TxnRequest(compare=[is_created_at(leader.key, leader.rev)], success=[delete]))
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from quorate.api.calls.dispatch import Route
-from quorate.api.concurrency.recipes import Keys, Recipes
+from quorate.api.concurrency.recipes import RecipeKeys, Recipes
 from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.proto.v3lock_pb2 import LockRequest, LockResponse, UnlockRequest, UnlockResponse
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 
 
-class Lock:
+class LockService:
     """The service. Its key layout is etcd's, so it works together with the locks of etcd's client libraries."""
 
     def __init__(self, recipes: Recipes) -> None:
@@ -22,7 +22,7 @@ class Lock:
             "/v3lockpb.Lock/Unlock": self._recipes.route(UnlockRequest, self.unlock),
         }
 
-    async def lock(self, keys: Keys, request: LockRequest) -> LockResponse:
+    async def lock(self, keys: RecipeKeys, request: LockRequest) -> LockResponse:
         """Create a key and wait until it is the oldest. The same lease under the same name is the same holder."""
         waiter = await self._recipes.waiter(keys, request.lease, request.name)
         taken = await self._recipes.enqueue(waiter, b"")
@@ -35,6 +35,6 @@ class Lock:
             raise CallFailed(errors.SESSION_EXPIRED)
         return LockResponse(header=mine.header, key=waiter.key)
 
-    async def unlock(self, keys: Keys, request: UnlockRequest) -> UnlockResponse:
+    async def unlock(self, keys: RecipeKeys, request: UnlockRequest) -> UnlockResponse:
         """Delete the key, whether it exists or not. Any caller may do so."""
         return UnlockResponse(header=(await keys.delete(request.key)).header)

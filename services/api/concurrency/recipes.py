@@ -23,7 +23,7 @@ from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import Watches
 from quorate.api.concurrency.feed import Compacted, Feed
-from quorate.api.v3rpc.lease import Lease
+from quorate.api.v3rpc.lease import LeaseService
 from quorate.proto.rpc_pb2 import (
     Compare,
     DeleteRangeRequest,
@@ -68,10 +68,10 @@ def first_created(prefix: bytes) -> RangeRequest:
     )
 
 
-class Keys:
+class RecipeKeys:
     """Key-value calls for one caller. Writes are never repeated, as a failed write may have been applied."""
 
-    def __init__(self, ring: Ring, lease: Lease, callers: Callers, context: Context) -> None:
+    def __init__(self, ring: Ring, lease: LeaseService, callers: Callers, context: Context) -> None:
         self._ring = ring
         self._callers = callers
         self._lease = lease
@@ -115,7 +115,7 @@ class Keys:
 class Waiter:
     """The caller's own key under a prefix. Its order of creation is its place in the queue."""
 
-    def __init__(self, keys: Keys, lease_id: int, is_lease_granted: bool, prefix: bytes) -> None:
+    def __init__(self, keys: RecipeKeys, lease_id: int, is_lease_granted: bool, prefix: bytes) -> None:
         self.keys = keys
         self.lease_id = lease_id
         self.prefix = prefix
@@ -170,14 +170,14 @@ class Waiter:
 class Recipes:
     """Runs the calls of Lock and Election as tasks."""
 
-    def __init__(self, ring: Ring, watches: Watches, lease: Lease, callers: Callers) -> None:
+    def __init__(self, ring: Ring, watches: Watches, lease: LeaseService, callers: Callers) -> None:
         self.ring = ring
         self._callers = callers
         self.watches = watches
         self._lease = lease
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    def route(self, request_type: type[Request], work: Callable[[Keys, Request], Awaitable[Message]]) -> Route:
+    def route(self, request_type: type[Request], work: Callable[[RecipeKeys, Request], Awaitable[Message]]) -> Route:
         """Make a unary method that runs `work`."""
 
         def start(body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
@@ -187,10 +187,10 @@ class Recipes:
 
         return Route(start)
 
-    def keys(self, context: Context) -> Keys:
-        return Keys(self.ring, self._lease, self._callers, context)
+    def keys(self, context: Context) -> RecipeKeys:
+        return RecipeKeys(self.ring, self._lease, self._callers, context)
 
-    async def waiter(self, keys: Keys, lease_id: int, name: bytes) -> Waiter:
+    async def waiter(self, keys: RecipeKeys, lease_id: int, name: bytes) -> Waiter:
         """Create a place under `name` for the lease. Without a lease, grant one."""
         if lease_id:
             return Waiter(keys, lease_id, False, name + b"/")

@@ -14,12 +14,12 @@ from functools import cache
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from quorate.api.calls.dispatch import Calls, Context
+from quorate.api.calls.dispatch import Context, NodeCalls
 from quorate.api.calls.identities import NAME_LETTERS_MAX, user_of
 from quorate.api.calls.limiter import OVER_LIMIT, PROBES
 from quorate.api.clients.connections import ClientConnection, Clients
 from quorate.api.clients.prefixes import prefix_of
-from quorate.api.clients.usage import Client
+from quorate.api.clients.usage import ClientIdentity
 from quorate.api.http.asgi import App, BodyTooLarge, Message, Receive, Scope, Send, read_body
 from quorate.api.http.gateway.answers import respond_error
 from quorate.api.http.gateway.application import metadata_of
@@ -49,7 +49,7 @@ _REFRESHES: Final = re.compile(rb"(?:^|&)refresh=true(?:&|$)")
 class Metered:
     """An ASGI application around that of one `api`: `gateway`, `v2`, or `http` for the pages, which include /v1."""
 
-    def __init__(self, calls: Calls, clients: Clients, api: str, app: App) -> None:
+    def __init__(self, calls: NodeCalls, clients: Clients, api: str, app: App) -> None:
         self._app = app
         self._api = api
         self._calls = calls
@@ -64,7 +64,7 @@ class Metered:
             user = await self._signed_in(scope) or user
         client = connection.client
         if client is None or client.user != user or client.api != api:
-            client = connection.client = Client(connection.address, user, api)
+            client = connection.client = ClientIdentity(connection.address, user, api)
             self._clients.connections.add(connection)
         usage_of, now = self._clients.usages.of, self._now
         usage = usage_of(client, now())

@@ -17,11 +17,11 @@ from typing import Final
 from quorate.api.http2.events import CALL, CANCELLED, Event
 from quorate.api.http2.heads import HeadDecoder, RequestHead
 from quorate.api.http2.keepalive import BANDWIDTH_PING, DRAIN_PING, OUR_PING, Keepalive
-from quorate.api.http2.limits import Limits, Strain
+from quorate.api.http2.limits import ConnectionLimits, Strain
 from quorate.api.http2.messages import PREFIX_BYTES
 from quorate.api.http2.receiver import Receiver
 from quorate.api.http2.sender import Sender
-from quorate.api.http2.streams import Stream, Streams
+from quorate.api.http2.streams import Http2Stream, Streams
 from quorate.proto import frames
 from quorate.proto.frames import ConnectionFailure, StreamFailure, frame_header
 
@@ -30,7 +30,7 @@ _data_and_prefix: Final = Struct(">IBIBI")
 _CONTINUATIONS_MAX: Final = 64  # frames of one header block
 
 
-class Connection:
+class Http2Connection:
     """The server's side. `unary` holds the paths whose calls are reported as one event.
 
     Pass input to `receive`, answer with the methods of `sender`, write the result of `sender.output`, and call `tick`
@@ -39,7 +39,7 @@ class Connection:
     `streams` is shared by both halves: `receiver` turns frames into events, and `sender` turns answers into frames.
     """
 
-    def __init__(self, limits: Limits, unary: Container[bytes], now: float) -> None:
+    def __init__(self, limits: ConnectionLimits, unary: Container[bytes], now: float) -> None:
         self.streams = Streams()
         self.sender = Sender(limits, self.streams)
         self._strain = Strain()
@@ -178,7 +178,7 @@ class Connection:
         """Handle the loss of the transport. Returns CANCELLED for every open call."""
         self.closed = True
         events = [
-            (CANCELLED, stream_id, stream.head if isinstance(stream, Stream) else stream, b"")
+            (CANCELLED, stream_id, stream.head if isinstance(stream, Http2Stream) else stream, b"")
             for stream_id, stream in self.streams.open.items()
             if isinstance(stream, RequestHead) or stream.is_reported
         ]
@@ -349,14 +349,14 @@ class Connection:
         self.sender.parts.append(frames.goaway(last, failure.error_code, failure.reason.encode("ascii", "replace")))
 
 
-_HANDLERS: Final[dict[int, Callable[[Connection, int, int, bytes], None]]] = {
-    frames.HEADERS: Connection._on_headers,
-    frames.PRIORITY: Connection._on_priority,
-    frames.RST_STREAM: Connection._on_rst_stream,
-    frames.SETTINGS: Connection._on_settings,
-    frames.PUSH_PROMISE: Connection._on_push_promise,
-    frames.PING: Connection._on_ping,
-    frames.GOAWAY: Connection._on_goaway,
-    frames.WINDOW_UPDATE: Connection._on_window_update,
-    frames.CONTINUATION: Connection._on_continuation,
+_HANDLERS: Final[dict[int, Callable[[Http2Connection, int, int, bytes], None]]] = {
+    frames.HEADERS: Http2Connection._on_headers,
+    frames.PRIORITY: Http2Connection._on_priority,
+    frames.RST_STREAM: Http2Connection._on_rst_stream,
+    frames.SETTINGS: Http2Connection._on_settings,
+    frames.PUSH_PROMISE: Http2Connection._on_push_promise,
+    frames.PING: Http2Connection._on_ping,
+    frames.GOAWAY: Http2Connection._on_goaway,
+    frames.WINDOW_UPDATE: Http2Connection._on_window_update,
+    frames.CONTINUATION: Http2Connection._on_continuation,
 }

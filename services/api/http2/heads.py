@@ -22,7 +22,7 @@ from hpack.huffman_table import decode_huffman
 from hpack.table import HeaderTable
 
 from quorate.api.http2 import answers
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto.frames import COMPRESSION_ERROR, ENHANCE_YOUR_CALM, ConnectionFailure
 
 Field = tuple[bytes, bytes]
@@ -138,7 +138,7 @@ class HeadDecoder:
 
     __slots__ = ("_bases", "_decoder", "_list_bytes_max", "_unary", "known")
 
-    def __init__(self, limits: Limits, unary: Container[bytes]) -> None:
+    def __init__(self, limits: ConnectionLimits, unary: Container[bytes]) -> None:
         self._list_bytes_max = limits.header_list_bytes_max
         self._decoder = Decoder(max_header_list_size=self._list_bytes_max * _DECODED_OVER_LIMIT)
         self._unary = unary

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto import frames
 from quorate.proto.frames import ConnectionFailure
 
@@ -18,7 +18,7 @@ class Keepalive:
 
     __slots__ = ("_last_ping", "_limits", "_strikes", "probed_at", "received_at")
 
-    def __init__(self, limits: Limits, now: float) -> None:
+    def __init__(self, limits: ConnectionLimits, now: float) -> None:
         self._limits = limits
         self._last_ping = -limits.idle_ping_min_time_s
         self._strikes = 0

@@ -6,7 +6,7 @@ from quorate.proto.frames import ENHANCE_YOUR_CALM, ConnectionFailure
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class ConnectionLimits:
     """Limits of one connection. The defaults are etcd's where etcd has one."""
 
     message_bytes_max: int = 1_572_864 + 524_288  # a whole gRPC message: max-request-bytes and gRPC's overhead

@@ -8,10 +8,10 @@ from typing import Final
 from quorate.api.http2 import answers
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
 from quorate.api.http2.heads import RequestHead
-from quorate.api.http2.limits import Limits, Strain
+from quorate.api.http2.limits import ConnectionLimits, Strain
 from quorate.api.http2.messages import PREFIX_BYTES, MessageRefused, pop_message, prefix
 from quorate.api.http2.sender import Sender
-from quorate.api.http2.streams import STREAM_BYTES, Stream, Streams
+from quorate.api.http2.streams import STREAM_BYTES, Http2Stream, Streams
 from quorate.proto import frames
 from quorate.proto.frames import ConnectionFailure, StreamFailure
 
@@ -21,7 +21,7 @@ _TOO_MANY_UNFINISHED: Final = "too many unfinished requests on this connection"
 class Receiver:
     """The requests of a connection. Answers only what it refuses, through `sender`."""
 
-    def __init__(self, limits: Limits, streams: Streams, sender: Sender, strain: Strain) -> None:
+    def __init__(self, limits: ConnectionLimits, streams: Streams, sender: Sender, strain: Strain) -> None:
         self.events: list[Event] = []  # of the current read; the connection replaces the list at each one
         self.last_stream_id = 0
         self.stream_id_ceiling = frames.STREAM_ID_LARGEST  # lowered when draining
@@ -60,7 +60,7 @@ class Receiver:
             self._begin(stream_id, head, ends)
 
     def _begin(self, stream_id: int, head: RequestHead, ends: bool) -> None:
-        stream = Stream(head, self._sender.initial_window, self._limits.stream_window_bytes)
+        stream = Http2Stream(head, self._sender.initial_window, self._limits.stream_window_bytes)
         self._open[stream_id] = stream
         if head.is_unary:
             self._streams.partial_bytes += STREAM_BYTES
@@ -74,14 +74,14 @@ class Receiver:
         if ends:
             self._end_request(stream_id, stream)
 
-    def _on_trailers(self, stream_id: int, stream: RequestHead | Stream, head: RequestHead, ends: bool) -> None:
+    def _on_trailers(self, stream_id: int, stream: RequestHead | Http2Stream, head: RequestHead, ends: bool) -> None:
         if isinstance(stream, RequestHead) or stream.remote_closed:
             raise StreamFailure(stream_id, frames.STREAM_CLOSED)
         if not ends or head.has_pseudo_fields:
             raise StreamFailure(stream_id, frames.PROTOCOL_ERROR)
         self._end_request(stream_id, stream)
 
-    def _end_request(self, stream_id: int, stream: Stream) -> None:
+    def _end_request(self, stream_id: int, stream: Http2Stream) -> None:
         try:
             self._close_remote(stream_id, stream)
         except MessageRefused as refused:
@@ -133,7 +133,7 @@ class Receiver:
         """
         stream = self._open.get(stream_id)
         size = stop - start
-        if type(stream) is not Stream or not PREFIX_BYTES <= size <= stream.receive_window:
+        if type(stream) is not Http2Stream or not PREFIX_BYTES <= size <= stream.receive_window:
             return False
         if stream.received or stream.remote_closed or stream.ending is not None or not stream.head.is_streaming:
             return False
@@ -146,7 +146,7 @@ class Receiver:
         self._return_window(stream_id, stream, size)
         return True
 
-    def _on_body_data(self, stream_id: int, stream: Stream, payload: bytes) -> None:
+    def _on_body_data(self, stream_id: int, stream: Http2Stream, payload: bytes) -> None:
         """Report a piece of a plain request's body. It counts as held until the host calls `consumed`."""
         stream.received_bytes += len(payload)
         if payload:
@@ -156,7 +156,7 @@ class Receiver:
                 raise StreamFailure(stream_id, frames.ENHANCE_YOUR_CALM)
             self.events.append((MESSAGE, stream_id, stream.head, payload))
 
-    def _on_message_data(self, stream_id: int, stream: Stream, payload: bytes) -> None:
+    def _on_message_data(self, stream_id: int, stream: Http2Stream, payload: bytes) -> None:
         """Report the messages that `payload` completes. The message of a unary call is kept until the request ends."""
         head, buffer = stream.head, stream.received
         stream.received_bytes += len(payload)
@@ -175,7 +175,7 @@ class Receiver:
         if self._streams.partial_bytes > self._limits.partial_bytes_max:
             raise MessageRefused(answers.RESOURCE_EXHAUSTED, _TOO_MANY_UNFINISHED)
 
-    def _close_remote(self, stream_id: int, stream: Stream) -> None:
+    def _close_remote(self, stream_id: int, stream: Http2Stream) -> None:
         """Handle the end of the client's request."""
         stream.remote_closed = True
         head = stream.head
@@ -199,7 +199,7 @@ class Receiver:
             if stream.send_window == self._sender.initial_window:
                 self._open[stream_id] = head
 
-    def _refuse(self, stream_id: int, stream: Stream, refused: MessageRefused) -> None:
+    def _refuse(self, stream_id: int, stream: Http2Stream, refused: MessageRefused) -> None:
         """Refuse the rest of a request. The host gets CANCELLED if the call was reported."""
         self._sender.finish(stream_id, refused.code, refused.message)
         if stream.is_reported:
@@ -219,13 +219,13 @@ class Receiver:
     def consumed(self, stream_id: int, size: int) -> None:
         """The host has processed `size` octets of a plain request's body. The client may send as many more."""
         stream = self._open.get(stream_id)
-        if isinstance(stream, Stream):
+        if isinstance(stream, Http2Stream):
             stream.partial_bytes -= size
             self._streams.partial_bytes -= size
             if not stream.remote_closed:
                 self._return_window(stream_id, stream, size)
 
-    def _return_window(self, stream_id: int, stream: Stream, size: int) -> None:
+    def _return_window(self, stream_id: int, stream: Http2Stream, size: int) -> None:
         """Return `size` octets to the stream's receive window. WINDOW_UPDATE is sent once for each half of it."""
         stream.unreturned_bytes += size
         if stream.unreturned_bytes > self._limits.stream_window_bytes // 2:

@@ -11,9 +11,9 @@ from typing import Final
 
 from quorate.api.http2 import answers
 from quorate.api.http2.heads import RequestHead
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.http2.messages import PREFIX_BYTES, prefix
-from quorate.api.http2.streams import Stream, Streams
+from quorate.api.http2.streams import Http2Stream, Streams
 from quorate.proto import frames
 from quorate.proto.frames import ConnectionFailure, StreamFailure, frame_header
 
@@ -31,7 +31,7 @@ POSTPONED_BYTES: Final = 32_768  # half of the smallest window: a client that re
 class Sender:
     """The answers of a connection, and the output of all its parts. Knows nothing of requests."""
 
-    def __init__(self, limits: Limits, streams: Streams) -> None:
+    def __init__(self, limits: ConnectionLimits, streams: Streams) -> None:
         self.parts: list[bytes | memoryview] = []  # frames to write; the other parts of the connection add theirs
         self.ready: deque[int] = deque()  # streams with data to send, in round-robin order
         self.unblocked: list[int] = []  # streams to be named by `pop_unblocked`
@@ -87,7 +87,7 @@ class Sender:
         stream = self._open.get(stream_id)
         size = len(messages)
         if (
-            type(stream) is Stream
+            type(stream) is Http2Stream
             and stream.response_started
             and not stream.queued_bytes
             and not self.ready
@@ -135,7 +135,7 @@ class Sender:
         stream = self._open.get(stream_id)
         if stream is None:
             return
-        if isinstance(stream, Stream):
+        if isinstance(stream, Http2Stream):
             if stream.response_started:
                 stream.ending = (code, message)
                 if not stream.queued_bytes:
@@ -202,7 +202,7 @@ class Sender:
         change, self.initial_window = size - self.initial_window, size
         self._quick_max = min(self._frame_max, size)
         for stream_id, stream in self._open.items():
-            if isinstance(stream, Stream):
+            if isinstance(stream, Http2Stream):
                 stream.send_window += change
                 if stream.send_window > frames.WINDOW_LARGEST:
                     raise ConnectionFailure(frames.FLOW_CONTROL_ERROR, "stream window too large")
@@ -256,11 +256,11 @@ class Sender:
 
     # --- composing ---------------------------------------------------------------------------------------
 
-    def _stream(self, stream_id: int) -> Stream | None:
+    def _stream(self, stream_id: int) -> Http2Stream | None:
         """Return the state of a stream. A call that had only a head gets a Stream here."""
         stream = self._open.get(stream_id)
         if isinstance(stream, RequestHead):
-            stream = Stream(stream, self.initial_window, self._limits.stream_window_bytes)
+            stream = Http2Stream(stream, self.initial_window, self._limits.stream_window_bytes)
             stream.remote_closed = stream.is_reported = True
             self._open[stream_id] = stream
         return stream
@@ -278,12 +278,12 @@ class Sender:
             stream.is_blocked = True
         return not stream.is_blocked
 
-    def _schedule(self, stream_id: int, stream: Stream) -> None:
+    def _schedule(self, stream_id: int, stream: Http2Stream) -> None:
         if stream.queued_bytes and stream.send_window > 0 and not stream.is_scheduled:
             stream.is_scheduled = True
             self.ready.append(stream_id)
 
-    def _start_response(self, stream_id: int, stream: Stream) -> None:
+    def _start_response(self, stream_id: int, stream: Http2Stream) -> None:
         if stream.response_started:
             return
         stream.response_started = True
@@ -291,7 +291,7 @@ class Sender:
         if self._head_block is answers.HEAD_TEACHING:
             self._head_block = answers.HEAD_TAUGHT_ALONE
 
-    def _send_ending(self, stream_id: int, stream: Stream) -> None:
+    def _send_ending(self, stream_id: int, stream: Http2Stream) -> None:
         assert stream.ending is not None
         if stream.head.is_plain:
             self._streams.forget(stream_id)
@@ -342,7 +342,7 @@ class Sender:
         while ready and budget > 0 and self._window > 0:
             stream_id = ready.popleft()
             stream = self._open.get(stream_id)
-            if not isinstance(stream, Stream):
+            if not isinstance(stream, Http2Stream):
                 continue
             size = min(stream.queued_bytes, stream.send_window, self._window, self._frame_max)
             if size <= 0:
@@ -360,7 +360,7 @@ class Sender:
             if stream.ending is not None:
                 self._send_ending(stream_id, stream)
 
-    def _send_data(self, stream_id: int, stream: Stream, size: int) -> None:
+    def _send_data(self, stream_id: int, stream: Http2Stream, size: int) -> None:
         """Send one DATA frame of `size` octets from the stream's queue."""
         parts, queue = self.parts, stream.queue
         parts.append(frame_header.pack(size << 8 | frames.DATA, 0, stream_id))

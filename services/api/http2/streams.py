@@ -9,7 +9,7 @@ _RESET_REMEMBERED_MAX: Final = 1_024
 STREAM_BYTES: Final = 2_048  # memory of an unfinished unary request before its first octet: about this object
 
 
-class Stream:
+class Http2Stream:
     """State of one stream whose request or response is in pieces."""
 
     __slots__ = (
@@ -58,7 +58,7 @@ class Streams:
     __slots__ = ("open", "partial_bytes", "queued_bytes", "reset_here")
 
     def __init__(self) -> None:
-        self.open: dict[int, RequestHead | Stream] = {}  # a head alone: a complete call without an answer yet
+        self.open: dict[int, RequestHead | Http2Stream] = {}  # a head alone: a complete call without an answer yet
         self.reset_here: dict[int, None] = {}  # streams this server ended first; their frames are ignored
         self.queued_bytes = 0  # response octets waiting for a window or a turn
         self.partial_bytes = 0  # request octets waiting for the rest of their message
@@ -66,17 +66,17 @@ class Streams:
     def queued_bytes_of(self, stream_id: int) -> int:
         """The response octets of one stream that wait."""
         stream = self.open.get(stream_id)
-        return stream.queued_bytes if isinstance(stream, Stream) else 0
+        return stream.queued_bytes if isinstance(stream, Http2Stream) else 0
 
     def has_window(self, stream_id: int) -> bool:
         """Whether the client accepts further octets on this stream."""
         stream = self.open.get(stream_id)
-        return isinstance(stream, Stream) and stream.send_window > 0
+        return isinstance(stream, Http2Stream) and stream.send_window > 0
 
     def forget(self, stream_id: int) -> None:
         """Remove a stream that has ended."""
         stream = self.open.pop(stream_id, None)
-        if isinstance(stream, Stream):
+        if isinstance(stream, Http2Stream):
             self.queued_bytes -= stream.queued_bytes
             self.partial_bytes -= stream.partial_bytes
 

@@ -134,7 +134,7 @@ class ProbeMetrics(Collector):
         yield last
 
 
-class Metrics:
+class ApiMetrics:
     """The metrics of this process, of the feature gates, and of the given collectors."""
 
     def __init__(self, features: Mapping[str, bool], *collectors: Collector, expiry: Expiry | None = None) -> None:

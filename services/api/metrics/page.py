@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from prometheus_client.utils import floatToGoString
 
-from quorate.api.calls.node_view import Report
+from quorate.api.calls.node_view import MetricsReport
 
 SMALLEST: Final = frozenset(
     {"process_start_time_seconds", "quorate_certificate_days_left", "quorate_certificate_days_valid"}
@@ -66,7 +66,7 @@ class Ledger:
         self._accounts: dict[str, dict[str, Any]] = {}
         self._is_saved = True
 
-    def totals(self, counts: Iterable[tuple[Report, Samples]]) -> Samples:
+    def totals(self, counts: Iterable[tuple[MetricsReport, Samples]]) -> Samples:
         """Record the counts of a scrape. Returns the sums of all counters that are not zero."""
         counts = list(counts)
         try:
@@ -80,7 +80,7 @@ class Ledger:
             _add(totals, account["seen"])
         return totals
 
-    def _record_in_file(self, counts: list[tuple[Report, Samples]]) -> None:
+    def _record_in_file(self, counts: list[tuple[MetricsReport, Samples]]) -> None:
         with self._path.open("a+") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # a worker that is stopped must not stall the others
             file.seek(0)
@@ -92,7 +92,7 @@ class Ledger:
             file.write(json.dumps(self._accounts))
         self._is_saved = True
 
-    def _record(self, counts: list[tuple[Report, Samples]]) -> None:
+    def _record(self, counts: list[tuple[MetricsReport, Samples]]) -> None:
         """Recording the same counts again changes nothing."""
         for report, samples in counts:
             account = self._accounts.setdefault(report.program, {"start": report.start, "seen": {}, "before": {}})
@@ -109,7 +109,7 @@ def _add(totals: Samples, samples: Samples) -> None:
         totals[name] = totals.get(name, 0) + value
 
 
-def merge(reports: Iterable[Report], ledger: Ledger | None = None) -> str:
+def merge(reports: Iterable[MetricsReport], ledger: Ledger | None = None) -> str:
     """Merge the reports into one text. A family keeps its first HELP and TYPE."""
     merged: dict[str, Family] = {}
     counts = []

@@ -12,7 +12,7 @@ from typing import Final
 from prometheus_client import Histogram
 from prometheus_client.registry import CollectorRegistry
 
-from quorate.api.calls.dispatch import Calls, Context, OpenStream, Responses, Unary
+from quorate.api.calls.dispatch import Context, NodeCalls, OpenStream, Responses, Unary
 from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone
 from quorate.api.metrics.exposition import GRPC_LABELS, grpc_types
 from quorate.node import logs
@@ -25,7 +25,7 @@ BUCKETS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)  # 
 Observe = Callable[[float], None]
 
 
-def add_histograms(calls: Calls, registry: CollectorRegistry) -> None:
+def add_histograms(calls: NodeCalls, registry: CollectorRegistry) -> None:
     """Record the duration of every call from now on. The duration of a stream is its lifetime."""
     histogram = Histogram(
         "grpc_server_handling_seconds", "Duration of calls.", GRPC_LABELS, buckets=BUCKETS_S, registry=registry
@@ -52,7 +52,7 @@ def add_histograms(calls: Calls, registry: CollectorRegistry) -> None:
             calls.streams[method] = stream._replace(open=_timed_stream(stream.open, observe))
 
 
-def warn_of_slow(calls: Calls, limit_s: float) -> None:
+def warn_of_slow(calls: NodeCalls, limit_s: float) -> None:
     """Log every unary call that takes longer than `limit_s`. Only sizes are logged, no contents."""
     for method, route in calls.routes.items():
         calls.routes[method] = route._replace(start=_timed(route.start, _warner(method, limit_s)))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from quorate.api.calls.dispatch import Calls, Context, Unary
+from quorate.api.calls.dispatch import Context, NodeCalls, Unary
 from quorate.api.calls.protocols import Cancel, Done
 from quorate.node.settings.config import Config
 from quorate.wire.errors import EtcdError
@@ -39,7 +39,7 @@ def make_provider(config: Config) -> TracerProvider:
     return provider
 
 
-def trace(calls: Calls, config: Config) -> Callable[[], None]:
+def trace(calls: NodeCalls, config: Config) -> Callable[[], None]:
     """Trace every unary call from now on. The returned function sends the remaining spans when the process ends."""
     provider = make_provider(config)
     tracer = provider.get_tracer("quorate")

@@ -26,10 +26,10 @@ from quorate.api.calls.protocols import CallStream, Cancel, Done, InParts, Strea
 from quorate.api.clients.connections import SETTLED_CALLS, ClientConnection, Clients, Meter
 from quorate.api.clients.shares import STEP_S, Share
 from quorate.api.http.asgi import App
-from quorate.api.http2.connection import Connection
+from quorate.api.http2.connection import Http2Connection
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
 from quorate.api.http2.heads import RequestHead
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.http2.messages import prefix
 from quorate.api.port.long_answers import LongAnswer
 from quorate.api.port.plain import PlainRequests
@@ -49,7 +49,7 @@ log = logs.named("api")
 
 
 class Dispatcher(Protocol):
-    """The calls behind a port: those of a member (`dispatch.Calls`, which describes the methods) or of the proxy."""
+    """The calls behind a port: of a member (`dispatch.NodeCalls`, which describes the methods) or of the proxy."""
 
     has_joined: bool
 
@@ -77,14 +77,14 @@ class Offer:
     routes: Mapping[str, Route]  # of the unary calls
     streams: Container[str]
     app: App | None  # for requests other than gRPC
-    limits: Limits
+    limits: ConnectionLimits
     needs_join: bool = False  # calls are refused until the member has joined its cluster
 
 
 class GrpcServer:
     """State shared by all gRPC connections of a worker."""
 
-    def __init__(self, calls: Dispatcher, limits: Limits) -> None:
+    def __init__(self, calls: Dispatcher, limits: ConnectionLimits) -> None:
         self.calls = calls
         self.limits = limits
         self.unary = frozenset(method.encode() for method in calls.routes)
@@ -201,7 +201,7 @@ class GrpcConnection(asyncio.Protocol):
         self._fairness = server.shares
         self.shares = tuple(Share() for _ in Work)
         self._loop = asyncio.get_running_loop()
-        self.engine = Connection(offer.limits, offer.unary, self._loop.time())
+        self.engine = Http2Connection(offer.limits, offer.unary, self._loop.time())
         self._transport: asyncio.Transport | None = None
         self._streams: dict[int, GrpcStream] = {}
         self._plain: PlainRequests | None = None  # from the first stream on

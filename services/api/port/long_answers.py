@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from quorate.api.calls.downloads import Download
-from quorate.api.http2.connection import Connection
+from quorate.api.http2.connection import Http2Connection
 from quorate.api.http2.messages import prefix
 from quorate.proto.frames import REFUSED_STREAM
 from quorate.wire.errors import EtcdError
@@ -30,7 +30,7 @@ class LongAnswer:
     def __init__(
         self,
         download: Download,
-        engine: Connection,
+        engine: Http2Connection,
         stream_id: int,
         flush: Callable[[], None],
         clogged: Callable[[], asyncio.Transport | None],

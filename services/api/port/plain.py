@@ -15,7 +15,7 @@ from wsgiref.handlers import format_date_time
 from quorate.api.calls import faults
 from quorate.api.http.asgi import App, Disconnected, Header, Message, Scope, ends_with_client, respond_text
 from quorate.api.http2.answers import http_refusal, literal
-from quorate.api.http2.connection import Connection
+from quorate.api.http2.connection import Http2Connection
 from quorate.api.http2.events import CANCELLED, HALF_CLOSED, MESSAGE, OPENED, Event
 from quorate.api.http2.heads import RequestHead
 from quorate.proto.frames import INTERNAL_ERROR
@@ -32,7 +32,7 @@ class PlainRequests:
 
     def __init__(
         self,
-        engine: Connection,
+        engine: Http2Connection,
         app: App | None,
         scope: Scope,
         flush_soon: Callable[[], None],

@@ -62,7 +62,7 @@ CHANGES: Final = {
 }
 
 
-class Auth:
+class AuthService:
     """The service. `signer` is set for JWT and None for simple tokens."""
 
     def __init__(self, ring: Ring, passwords: Passwords, signer: JsonWebTokens | None = None) -> None:

@@ -20,7 +20,7 @@ _OPS = {
 }
 
 
-class Cluster:
+class ClusterService:
     """Forwards each call unchanged if the caller has permission."""
 
     def __init__(self, ring: Ring) -> None:

@@ -64,7 +64,7 @@ def is_serializable(request: TxnRequest) -> bool:
     )
 
 
-class KV:
+class KvService:
     """Sends reads over the lane for their consistency, and writes through the log."""
 
     def __init__(self, ring: Ring, limits: CallLimits, quota: Quota, callers: Callers) -> None:

@@ -53,7 +53,7 @@ class LeaseIds:
         return ((member_id << _SUFFIX_BITS) | suffix) & _POSITIVE
 
 
-class Lease:
+class LeaseService:
     """The service. `ids` is shared with all other code in this process that grants leases."""
 
     def __init__(self, ring: Ring, ids: LeaseIds, quota: Quota, callers: Callers) -> None:

@@ -28,7 +28,7 @@ from quorate.wire.identity import NODE, Need
 from quorate.wire.messages import ClusterOp, Op
 
 
-class Maintenance:
+class MaintenanceService:
     """The service. `version` is the etcd release whose API is implemented."""
 
     def __init__(self, ring: Ring, version: str, callers: Callers, database: Path | None = None) -> None:

@@ -28,7 +28,7 @@ KNOWN_MAX: Final = 65_536  # parsed requests in the cache; above this the cache 
 KNOWN_BYTES_MAX: Final = 11  # of a cached request: an id and nothing else
 
 
-class Stream(Protocol):
+class RenewalStream(Protocol):
     """A receiver of answers to renewals."""
 
     def renewed(self, count: int, messages: bytes) -> None:
@@ -46,7 +46,7 @@ class Batch:
     def __init__(self) -> None:
         self.ids: list[int] = []
         self.fields: list[bytes] = []  # encoded ID fields of the responses
-        self.streams: list[Stream] = []  # in the order of their renewals, parallel to `counts`
+        self.streams: list[RenewalStream] = []  # in the order of their renewals, parallel to `counts`
         self.counts: list[int] = []
         self.cancel_timer: Callable[[], None] | None = None  # of the end of its gathering
 
@@ -60,7 +60,7 @@ class Renewals:
         self._batch = Batch()
         self._waiting = 0  # renewals without an answer, those of `_batch` included
 
-    def add(self, stream: Stream, body: bytes) -> None:
+    def add(self, stream: RenewalStream, body: bytes) -> None:
         """Renew the lease that a LeaseKeepAliveRequest names. Raises CallFailed and DecodeError."""
         known = self._known.get(body)
         if known is None:

@@ -13,7 +13,7 @@ from quorate.api.calls.identities import Callers
 from quorate.api.calls.protocols import CallStream, StreamDone
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import Watches
-from quorate.api.v3rpc.watch_stream import Answered, Stream
+from quorate.api.v3rpc.watch_stream import Answered, WatchCall
 from quorate.proto.rpc_pb2 import RangeRequest
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, Code, EtcdError
@@ -24,7 +24,7 @@ PROGRESS_SPREAD: Final = 0.1  # of the interval, so that streams opened together
 RETRY_S: Final = 0.1  # after a failed question to storage
 
 
-class Watch:
+class WatchService:
     """The service. `progress_interval_s` is --watch-progress-notify-interval."""
 
     def __init__(
@@ -51,8 +51,8 @@ class Watch:
     def open(self, context: Context, responses: Responses, done: StreamDone) -> CallStream:
         return _Call(self, self._ring, context, responses)
 
-    def stream(self, context: Context, call: _Call) -> Stream:
-        return Stream(self._watches, partial(self._queue_check, context), call, self._limits.request_bytes_max)
+    def stream(self, context: Context, call: _Call) -> WatchCall:
+        return WatchCall(self._watches, partial(self._queue_check, context), call, self._limits.request_bytes_max)
 
     def progress_in(self) -> float:
         """Seconds until the next progress notification of a stream."""
@@ -110,7 +110,7 @@ class Watch:
 class _Call:
     """Connects one Watch call with its stream."""
 
-    def __init__(self, service: Watch, ring: Ring, context: Context, responses: Responses) -> None:
+    def __init__(self, service: WatchService, ring: Ring, context: Context, responses: Responses) -> None:
         self._service = service
         self._ring = ring
         self._responses = responses

@@ -46,11 +46,11 @@ _FRAGMENTED: Final = int(Form.FRAGMENTS)  # an int, as operations on an enum's f
 _FRAGMENT: Final = b"\x38\x01"  # WatchResponse.fragment = 7: true
 
 
-class Client(Protocol):
+class StreamClient(Protocol):
     """The client's end of a stream."""
 
     def write(self, messages: bytes) -> bool:
-        """Send gRPC messages, each with its prefix. False: send no more until `Stream.writable` is called."""
+        """Send gRPC messages, each with its prefix. False: send no more until `WatchCall.writable` is called."""
 
     def after(self, delay_s: float, step: Callable[[], None]) -> None:
         """Call `step` after this time."""
@@ -63,7 +63,7 @@ reason of a refusal (empty if allowed) and the header field of a response at the
 """
 
 
-class Group(Interest):
+class WatcherGroup(Interest):
     """The watchers of one stream with the same range and form.
 
     `rests` holds each watcher's own part of a message. Most groups have a single watcher, which is kept in `lone`
@@ -72,7 +72,7 @@ class Group(Interest):
 
     __slots__ = ("had_events", "is_synced", "joins", "lone", "rests")
 
-    def __init__(self, owner: Stream, key: bytes, range_end: bytes, form: int, first_revision: int) -> None:
+    def __init__(self, owner: WatchCall, key: bytes, range_end: bytes, form: int, first_revision: int) -> None:
         super().__init__(owner, key, range_end, form, first_revision)
         self.lone: bytes | None = None
         self.rests: dict[int, list[bytes]] | None = None  # by length; each list begins with an empty part, for `join`
@@ -137,7 +137,7 @@ class Backlog:
 
 
 @dataclass(slots=True)
-class Request:
+class PendingRequest:
     """A client's request that waits for storage's answer. The message is kept in encoded form: a parsed one takes ten
     times the memory, and thousands may wait.
     """
@@ -148,10 +148,12 @@ class Request:
     header: bytes = b""
 
 
-class Stream:
+class WatchCall:
     """One Watch call."""
 
-    def __init__(self, watches: Watches, check_access: CheckAccess, client: Client, request_bytes_max: int) -> None:
+    def __init__(
+        self, watches: Watches, check_access: CheckAccess, client: StreamClient, request_bytes_max: int
+    ) -> None:
         self.stream = 0
         self.is_held = False
         self.is_blocked = False  # the client accepts no data now
@@ -159,19 +161,19 @@ class Stream:
         self._check_access = check_access
         self._client = client
         self._response_bytes_max = request_bytes_max + FRAGMENT_OVERHEAD_BYTES
-        self._watchers: dict[int, Group | None] = {}  # None: compacted, and not yet cancelled by the client
+        self._watchers: dict[int, WatcherGroup | None] = {}  # None: compacted, and not yet cancelled by the client
         self._next_id = 0
-        self._emptied: set[Group] = set()  # groups without watchers into which others are about to be merged
-        self._behind: set[Group] = set()
+        self._emptied: set[WatcherGroup] = set()  # groups without watchers into which others are about to be merged
+        self._behind: set[WatcherGroup] = set()
         self._lost = 0  # watchers that are None
         self._starts: dict[int, int] = {}  # start revisions that were in the future
         self._notified: dict[int, None] = {}  # watchers with progress_notify
-        self._requests: deque[Request] = deque()
+        self._requests: deque[PendingRequest] = deque()
         self._checks_running = 0  # requests with a question at storage
-        self._unasked: deque[Request] = deque()  # requests whose question is not sent yet
+        self._unasked: deque[PendingRequest] = deque()  # requests whose question is not sent yet
         self._queue: deque[Callable[[], None]] = deque()
         self._queue_bytes = 0
-        self._backlogs: dict[Group, Backlog] = {}  # queued events that only events of other groups follow
+        self._backlogs: dict[WatcherGroup, Backlog] = {}  # queued events that only events of other groups follow
         self._is_pausing = False  # events of crowded groups are queued
         self._unread = 0  # queued answers to requests; each occupies a place, as its request did
         watches.enter(self)
@@ -189,7 +191,7 @@ class Stream:
         if self._watches.places >= PLACES_MAX:
             raise CallFailed(errors.TOO_MANY_REQUESTS)
         self._watches.places += 1
-        request = Request(message)
+        request = PendingRequest(message)
         self._requests.append(request)
         if kind == "progress_request":
             request.is_answered = True
@@ -231,7 +233,7 @@ class Stream:
 
     # --- requests ------------------------------------------------------------------------------------------
 
-    def _check_request(self, request: Request, wanted: rpc_pb2.WatchRequest) -> None:
+    def _check_request(self, request: PendingRequest, wanted: rpc_pb2.WatchRequest) -> None:
         """Ask storage about a request to create or cancel a watcher."""
 
         def answered(refusal: str, header: bytes) -> None:
@@ -285,7 +287,7 @@ class Stream:
             | (Form.FRAGMENTS if create.fragment else 0)
         )
         first_revision = create.start_revision or revision + 1
-        group = Group(self, create.key, range_end, form, first_revision)
+        group = WatcherGroup(self, create.key, range_end, form, first_revision)
         group.add(_rest(watch_id))
         self._watchers[watch_id] = group
         self._watches.places += 1
@@ -328,7 +330,7 @@ class Stream:
             self._close_if_empty(group)
         self._send_response(header + rpc_pb2.WatchResponse(watch_id=watch_id, canceled=True).SerializeToString())
 
-    def _close_if_empty(self, group: Group) -> None:
+    def _close_if_empty(self, group: WatcherGroup) -> None:
         if group:
             return
         if group.joins:
@@ -341,30 +343,30 @@ class Stream:
     # --- events from the watch process ------------------------------------------------------------------------
 
     def on_events(self, interest: Interest, response: Response) -> None:
-        assert isinstance(interest, Group)
+        assert isinstance(interest, WatcherGroup)
         if self.is_blocked or self._queue or (self._is_pausing and len(interest) >= CROWD_MIN):
             self._defer_events(interest, response)
         else:
             self._write_events(interest, response)
 
     def on_synced(self, interest: Interest, revision: int, peer: Interest | None) -> None:
-        assert isinstance(interest, Group)
-        if isinstance(peer, Group):
+        assert isinstance(interest, WatcherGroup)
+        if isinstance(peer, WatcherGroup):
             peer.joins += 1
             self._watches.join(interest, peer)
         self._in_order(lambda: self._set_synced(interest))
 
     def on_behind(self, interest: Interest) -> None:
-        assert isinstance(interest, Group)
+        assert isinstance(interest, WatcherGroup)
         self._in_order(lambda: self._set_behind(interest))
 
     def on_joined(self, interest: Interest, into: Interest, is_joined: bool) -> None:
-        assert isinstance(interest, Group)
-        assert isinstance(into, Group)
+        assert isinstance(interest, WatcherGroup)
+        assert isinstance(into, WatcherGroup)
         self._in_order(lambda: self._join(interest, into, is_joined))
 
     def on_compacted(self, interest: Interest, compact_revision: int) -> None:
-        assert isinstance(interest, Group)
+        assert isinstance(interest, WatcherGroup)
         self._in_order(lambda: self._lose(interest, compact_revision))
 
     def on_progress(self, revision: int, by_client: bool) -> None:
@@ -384,7 +386,7 @@ class Stream:
         self._queue.append(step)
         self._count_queued(0)
 
-    def _defer_events(self, group: Group, response: Response) -> None:
+    def _defer_events(self, group: WatcherGroup, response: Response) -> None:
         backlog = self._backlogs.get(group)
         if backlog is None or backlog.size + len(response.events) > MERGED_BYTES_MAX:
             backlog = self._backlogs[group] = Backlog()
@@ -392,7 +394,7 @@ class Stream:
         backlog.add(response)
         self._count_queued(len(response.events))
 
-    def _write_backlog(self, group: Group, backlog: Backlog) -> None:
+    def _write_backlog(self, group: WatcherGroup, backlog: Backlog) -> None:
         if self._backlogs.get(group) is backlog:
             del self._backlogs[group]
         self._write_events(group, backlog.merged())
@@ -435,16 +437,16 @@ class Stream:
         if not self._client.write(messages):
             self.is_blocked = True
 
-    def _set_synced(self, group: Group) -> None:
+    def _set_synced(self, group: WatcherGroup) -> None:
         group.is_synced = True
         self._behind.discard(group)
 
-    def _set_behind(self, group: Group) -> None:
+    def _set_behind(self, group: WatcherGroup) -> None:
         group.is_synced = False
         if group:
             self._behind.add(group)
 
-    def _join(self, group: Group, into: Group, is_joined: bool) -> None:
+    def _join(self, group: WatcherGroup, into: WatcherGroup, is_joined: bool) -> None:
         into.joins -= 1
         if is_joined:
             for rest in group.all():
@@ -455,7 +457,7 @@ class Stream:
             self._behind.discard(group)
         self._close_if_empty(into)
 
-    def _lose(self, group: Group, compact_revision: int) -> None:
+    def _lose(self, group: WatcherGroup, compact_revision: int) -> None:
         """The next changes of the group were compacted. Its watchers are reported as cancelled, but count as behind
         until the client cancels them too.
         """
@@ -493,7 +495,7 @@ class Stream:
         for watch_id in quiet:
             self._write_alone(header + _rest(watch_id))
 
-    def _write_events(self, group: Group, response: Response) -> None:
+    def _write_events(self, group: WatcherGroup, response: Response) -> None:
         """Send changes to the current watchers of the group."""
         group.had_events = True
         if group.form & _FRAGMENTED and len(response.events) + len(response.header) >= self._response_bytes_max:
@@ -526,7 +528,7 @@ class Stream:
             message, rests = pieces.popleft()
             self._write(message + message.join(rests))
 
-    def _write_fragments(self, group: Group, response: Response) -> None:
+    def _write_fragments(self, group: WatcherGroup, response: Response) -> None:
         """Send changes as fragments below the largest response size, cut between events."""
         self._watches.events_sent += response.count * len(group)
         cuts = _cuts(response.events, self._response_bytes_max - len(response.header))

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.backup import catalog
 from quorate.backup.archive import Archive, BadFile, is_history, is_segment
-from quorate.backup.catalog import History, Point, Segment, time_text
+from quorate.backup.catalog import HistoryCatalog, Point, Segment, time_text
 from quorate.backup.restore import replay
 from quorate.backup.restore.replay import Reached, Undated
 from quorate.node.places import RESTORED_FROM
@@ -31,12 +31,12 @@ class Restoration:
     history: str = ""  # or its end; empty if the place has only one
     piece: str = ""  # a `Header.name`: nothing after this piece counts
     bad: dict[str, str] = field(default_factory=dict)
-    chosen: tuple[History, Segment] | None = None
+    chosen: tuple[HistoryCatalog, Segment] | None = None
     reached: Reached = Reached(0, 0)  # noqa: RUF009 - immutable
 
-    def choose(self) -> tuple[History, Segment]:
+    def choose(self) -> tuple[HistoryCatalog, Segment]:
         """Unreachable unless one history is meant, and it has the point. Reads no file of another history."""
-        history = History(self.archive, self._history_name(), self.bad)
+        history = HistoryCatalog(self.archive, self._history_name(), self.bad)
         segment = self._up_to_piece(history) if self.piece else history.segment_for(self.point)
         if segment is None:
             raise _unreachable(why_not(self.point, [history], self.piece), [history])
@@ -71,14 +71,14 @@ class Restoration:
         if len(named) > 1:
             named = list(filter(self.archive.end, named))
         if len(named) > 1:
-            found = [History(self.archive, name, {}) for name in named]
+            found = [HistoryCatalog(self.archive, name, {}) for name in named]
             raise _unreachable("several clusters have written here: choose one with --history", found)
         if not named:
             reason = f"there is no {'such history' if every else 'backup'} at this place"
             raise _unreachable(reason, catalog.histories(self.archive, {}))
         return named[0]
 
-    def _up_to_piece(self, history: History) -> Segment | None:
+    def _up_to_piece(self, history: HistoryCatalog) -> Segment | None:
         _, name, number = self.piece.split("/")
         segment = history.segments.get(name)
         if segment is None or segment.last.number < int(number):
@@ -98,7 +98,7 @@ def is_piece(text: str) -> bool:
     return False
 
 
-def why_not(point: Point, histories: list[History], piece: str = "") -> str:
+def why_not(point: Point, histories: list[HistoryCatalog], piece: str = "") -> str:
     """The reason why no history has a point, with the last faults."""
     obstacles = [each for history in histories for each in history.obstacles()]
     if obstacles and all(history.is_locked for history in histories):
@@ -116,5 +116,5 @@ def why_not(point: Point, histories: list[History], piece: str = "") -> str:
     return "\n".join([f"{reason}; give {POINT_FLAGS} within a period below", *obstacles[-FAULTS_SHOWN:]])
 
 
-def _unreachable(reason: str, histories: list[History]) -> Unreachable:
+def _unreachable(reason: str, histories: list[HistoryCatalog]) -> Unreachable:
     return Unreachable("\n".join([reason, *catalog.lines([history.described() for history in histories])]))

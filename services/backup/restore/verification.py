@@ -17,14 +17,14 @@ from typing import Any, Final, NamedTuple
 
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
 from quorate.backup.archive import Archive, BadFile, full_name
-from quorate.backup.catalog import History, Point, Segment, state_of
+from quorate.backup.catalog import HistoryCatalog, Point, Segment, state_of
 from quorate.backup.restore import replay
 from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.targets import sentence, spare_bytes
 from quorate.node.process import lifecycle
 from quorate.node.settings import config as configuration
 from quorate.storage.backup import changes, restoration
-from quorate.storage.backup.changes import Content, Position, Source, Unreadable
+from quorate.storage.backup.changes import ChangeSource, Content, Position, Unreadable
 from quorate.storage.db import schema, scrub
 from quorate.wire import system
 
@@ -44,7 +44,7 @@ class Original(NamedTuple):
 def verify(archive: Archive, history: str, database: Path, scratch: Path) -> dict[str, Any]:
     """The report. `problems` has a sentence for each fault. OSError if the target fails or the disk lacks room."""
     report: dict[str, Any] = {"history": history}
-    job = Restoration(archive, _newest(History(archive, history, {})), history)
+    job = Restoration(archive, _newest(HistoryCatalog(archive, history, {})), history)
     problems = []
     try:
         report |= _restore_newest(job, database, scratch)
@@ -54,10 +54,10 @@ def verify(archive: Archive, history: str, database: Path, scratch: Path) -> dic
         problems = [str(error)]
     report["needs_full_backup"] = bool(problems or job.bad)
     report["files"] = _read_all(archive, history, job.bad)
-    return report | {"problems": [*History(archive, history, job.bad).faults, *problems]}
+    return report | {"problems": [*HistoryCatalog(archive, history, job.bad).faults, *problems]}
 
 
-def _newest(history: History) -> Point:
+def _newest(history: HistoryCatalog) -> Point:
     """The newest state, or the one before a full backup that is still being written."""
     if history.faults or history.segment_for(Point()) or not history.segments:
         return Point()
@@ -73,7 +73,7 @@ def _restore_newest(job: Restoration, database: Path, scratch: Path) -> dict[str
     scrub.verify(restored)
     report = state_of(segment.last)
     if original is not None and job.reached.revision == position.revision:
-        with closing(Source(restored)) as source, source.transaction() as connection:
+        with closing(ChangeSource(restored)) as source, source.transaction() as connection:
             tables, compact_revision = changes.tables_of(connection), changes.marks_of(connection).compact_revision
         if original.tables not in (None, tables) and job.chosen is not None and job.chosen[1] is segment:
             raise replay.Mismatch(
@@ -99,7 +99,7 @@ def _check_room(segment: Segment, scratch: Path) -> None:
 def _original(database: Path, position: Position) -> Original | None:
     """None if the member has not reached the position in time, or has compacted it."""
     deadline = system.clock.monotonic() + CATCH_UP_S
-    with suppress(Unreadable, *schema.READING_FAILED), closing(Source(database)) as source:
+    with suppress(Unreadable, *schema.READING_FAILED), closing(ChangeSource(database)) as source:
         while source.marks().applied_index < position.applied_index and system.clock.monotonic() < deadline:
             system.clock.sleep(0.1)
         with source.transaction() as connection:

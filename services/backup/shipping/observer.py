@@ -14,7 +14,7 @@ from quorate.backup.shipping.timestamps import Timestamps
 from quorate.node.places import TIMESTAMPS_FILE
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
-from quorate.storage.backup.changes import Source, Unreadable
+from quorate.storage.backup.changes import ChangeSource, Unreadable
 from quorate.wire import system
 
 CONFIRM_S: Final = 1.0  # between two linearizable reads
@@ -32,7 +32,7 @@ class Observer:
         self.timestamps = Timestamps(config.run_path / TIMESTAMPS_FILE, clock)
         self.latest: Confirmation | None = None  # until the first, the database may be one that storage rejects
         self._confirm = confirm
-        self._source = Source(config.database_path)
+        self._source = ChangeSource(config.database_path)
         self._backlog = Backlog(since)
         self._lock = system.threads.Lock()
         self._applied_index = 0  # may be ahead of the database, whose rows wait for a checkpoint or for room

@@ -4,7 +4,7 @@ The cluster id does not tell: a cluster that is restored or founded again with t
 piece of a history is compared with the database. A piece that is ahead of the database is of another cluster if it is
 still ahead after a linearizable read; otherwise this member only lags.
 
-A history that the member cannot decrypt may be its own. `Locked` therefore ends every search, and nothing is shipped.
+A history that the member cannot decrypt may be its own. So `KeyMissing` ends every search, and nothing is shipped.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from contextlib import suppress
 from enum import Enum, auto
 
 from quorate.backup import relatives
-from quorate.backup.archive import Archive, BadFile, Locked, cluster_of, is_history, new_history
+from quorate.backup.archive import Archive, BadFile, KeyMissing, cluster_of, is_history, new_history
 from quorate.backup.pieces import Header
 from quorate.backup.shipping.observer import Observer
 from quorate.node.places import RESTORED_FROM
 from quorate.storage.backup import changes
-from quorate.storage.backup.changes import Overtaken, Position, Source
+from quorate.storage.backup.changes import ChangeSource, Overtaken, Position
 
 
 class Relation(Enum):
@@ -33,7 +33,7 @@ class Relation(Enum):
 class OwnHistory:
     """`name` is empty until the history is found or begun. All methods need a member that was confirmed once."""
 
-    def __init__(self, archive: Archive, source: Source, observer: Observer, noted: str) -> None:
+    def __init__(self, archive: Archive, source: ChangeSource, observer: Observer, noted: str) -> None:
         self.name = noted if is_history(noted) else ""
         self.doubts: set[Relation] = set()  # about other histories with this cluster id, while `name` is empty
         self.has_past = False  # the member's data was restored, or has left a history
@@ -52,7 +52,7 @@ class OwnHistory:
         if self.name:
             try:
                 head = self._archive.head(self.name, known)
-            except Locked:
+            except KeyMissing:
                 raise
             except BadFile:
                 return None
@@ -113,7 +113,7 @@ class OwnHistory:
                 case doubt:
                     self.doubts.add(doubt)
         for each in candidates if self._archive.keys.public else found:  # no plain text after encrypted files
-            if isinstance(each.head, Locked):
+            if isinstance(each.head, KeyMissing):
                 raise each.head
         return None
 

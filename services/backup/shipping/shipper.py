@@ -12,7 +12,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
-from quorate.backup.archive import Archive, BadFile, BrokenChain, Locked, full_name, segment_after
+from quorate.backup.archive import Archive, BadFile, BrokenChain, KeyMissing, full_name, segment_after
 from quorate.backup.jobs import in_background
 from quorate.backup.note import Note
 from quorate.backup.pieces import Header
@@ -24,13 +24,13 @@ from quorate.backup.shipping.survey import IDLE_INTERVALS, Survey
 from quorate.backup.shipping.writer import Writer
 from quorate.backup.targets import sentence
 from quorate.node import logs
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 from quorate.node.backups import address_of
 from quorate.node.problem_log import ProblemLog
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes
-from quorate.storage.backup.changes import Overtaken, Source, Unreadable
+from quorate.storage.backup.changes import ChangeSource, Overtaken, Unreadable
 from quorate.wire import system
 
 RETRY_S: Final = 0.5  # between two looks at a target that lags, and after its first failure
@@ -45,7 +45,7 @@ FULL_RETRY_S: Final = (2.0, 600.0)
 log = logs.named("backup")
 
 
-class Refused(Exception):
+class BackupRefused(Exception):
     """A requested full backup or verification was not made. The text is one sentence."""
 
 
@@ -64,7 +64,7 @@ class Shipper:
 
     def __init__(self, config: Config, archive: Archive, around: Surroundings) -> None:
         self._interval_s = config.backup_interval / 1000
-        self.state = replace(State.load(config.run_path), is_shipping=False, interval_s=self._interval_s)
+        self.state = replace(BackupState.load(config.run_path), is_shipping=False, interval_s=self._interval_s)
         self._config = config
         self._archive = archive
         self._around = around
@@ -77,7 +77,7 @@ class Shipper:
             self.state.covered_at = self._now() - lag_s
         self.observer = Observer(config, around.confirm, self.state.covered_at, around.clock)
         self.survey = Survey(archive, self.state, self._interval_s, around.clock)
-        self._source = Source(config.database_path)
+        self._source = ChangeSource(config.database_path)
         self._history = OwnHistory(archive, self._source, self.observer, note.history)
         self._duty = Duty(self._interval_s, around.dice.random())
         self._problems = ProblemLog(log, "the backup works again")
@@ -101,14 +101,14 @@ class Shipper:
         return writer is not None and writer.is_behind and writer.has_room and self._now() >= self._retry_at
 
     def request_full(self) -> Future[Header]:
-        """Make a full backup, after a takeover if necessary. The future has its piece 0, or fails with Refused.
+        """Make a full backup, after a takeover if necessary. The future has its piece 0, or fails with BackupRefused.
         It can be cancelled until the backup begins.
         """
         future: Future[Header] = Future()
         self._requests.append(future)
         return future
 
-    def report(self) -> State:
+    def report(self) -> BackupState:
         """Look at the database, and bring the age and the member's note up to date. Never waits for the target."""
         self.observer.look()
         covered_at = self.state.covered_at = self.observer.covered_at(self.survey.restorable_index)
@@ -135,7 +135,7 @@ class Shipper:
             self._writer, self._write_problem = None, ""
             self.survey.audit_soon()
             self._fail(f"{error}: is the volume mounted?")
-        except Locked as error:
+        except KeyMissing as error:
             self._writer = None
             self._fail(f"this member ships nothing, because {error}", is_locked=True)
         except OSError as error:
@@ -338,7 +338,7 @@ class Shipper:
             return
         segments = self._archive.segments(writer.closed.history)
         if segments[-1:] > [writer.closed.segment]:
-            self._history.head(None)  # Locked if another member has begun to encrypt
+            self._history.head(None)  # KeyMissing if another member has begun to encrypt
         if self._is_requested:  # the operator accepts that earlier files are lost
             writer.fields["has_lost_files"] = False
         with suppress(Overtaken), ExitStack() as unused:  # the next read is overtaken too
@@ -394,7 +394,7 @@ class Shipper:
             self._writer = None
         for future in futures:
             if error:
-                future.set_exception(Refused(self._write_problem))
+                future.set_exception(BackupRefused(self._write_problem))
             else:
                 future.set_result(first)
 
@@ -433,7 +433,7 @@ class Shipper:
         self._duty.on_outage(self._now())
         self._set_problem(problem, is_locked)
         for future in self._accept_requests():
-            future.set_exception(Refused(problem))
+            future.set_exception(BackupRefused(problem))
 
     def _set_problem(self, problem: str, is_locked: bool = False) -> None:
         self.state.problem, self.state.is_locked = problem, is_locked

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from quorate.backup.archive import Archive, BadFile, Base, Verdict
 from quorate.backup.pieces import Header
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 
 IDLE_INTERVALS: Final = 5  # between two pieces of an idle cluster: they show that the backup reaches up to their time
 AUDIT_INTERVALS: Final = 30
@@ -20,9 +20,9 @@ AUDITED_PIECES_S: Final = 100  # a long segment is audited less often: listing i
 
 
 class Survey:
-    """For one thread; others may read the attributes. Methods raise OSError and Locked."""
+    """For one thread; others may read the attributes. Methods raise OSError and KeyMissing."""
 
-    def __init__(self, archive: Archive, state: State, interval_s: float, clock: Any) -> None:
+    def __init__(self, archive: Archive, state: BackupState, interval_s: float, clock: Any) -> None:
         self.head: Header | None = None  # the newest piece
         self.base: Base | None = None  # the full backup that leads to it
         self.restorable_index = 0

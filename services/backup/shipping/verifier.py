@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from quorate.backup.archive import Archive, Verdict
 from quorate.backup.jobs import in_background
-from quorate.backup.shipping.shipper import Refused, Shipper
+from quorate.backup.shipping.shipper import BackupRefused, Shipper
 from quorate.node import logs
 from quorate.node.launcher.exec_chain import python
 from quorate.node.settings.config import Config
@@ -53,13 +53,13 @@ class Verifier:
             self._scheduled = in_background(self._verify_quietly)
 
     def verify(self) -> dict[str, Any]:
-        """Verify now and return the report of `PROGRAM`. Refused if it cannot run, which is no verdict."""
+        """Verify now and return the report of `PROGRAM`. BackupRefused if it cannot run, which is no verdict."""
         state, survey = self._shipper.state, self._shipper.survey
         with self._alone:
             if not (history := state.history):
-                raise Refused(state.problem or "this cluster has no backup yet")
+                raise BackupRefused(state.problem or "this cluster has no backup yet")
             if (head := survey.head) is None or not (survey.base or head.had_base):
-                raise Refused(state.problem or "the first full backup is not finished yet")
+                raise BackupRefused(state.problem or "the first full backup is not finished yet")
             report = self._run(history)
             problems = report["problems"]
             more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
@@ -76,7 +76,7 @@ class Verifier:
         return report
 
     def _verify_quietly(self) -> None:
-        with suppress(Refused):
+        with suppress(BackupRefused):
             self.verify()
 
     def _run(self, history: str) -> dict[str, Any]:
@@ -93,4 +93,4 @@ class Verifier:
             shutil.rmtree(self._scratch, ignore_errors=True)
         self._hindered_at, self._shipper.state.verification_obstacle = system.clock.monotonic(), reason
         log.warn("the verification of the backup ended early", error=reason)
-        raise Refused(f"the verification ended early: {reason}")
+        raise BackupRefused(f"the verification ended early: {reason}")

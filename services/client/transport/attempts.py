@@ -29,7 +29,7 @@ PING_S: Final = 1.0
 LOST_CODES: Final = frozenset({errors.UNAVAILABLE, errors.DEADLINE_EXCEEDED, errors.CANCELLED})
 
 
-class Request(NamedTuple):
+class UnaryRequest(NamedTuple):
     """A unary call, ready to be sent."""
 
     path: str
@@ -38,7 +38,7 @@ class Request(NamedTuple):
     is_stream: bool = False  # the first answer counts; the server may keep the call open behind it
 
 
-async def read(pool: Pool, request: Request, deadline: float) -> bytes:
+async def read(pool: Pool, request: UnaryRequest, deadline: float) -> bytes:
     """Send a request that changes nothing, with retries, and return its answer."""
     pending: dict[asyncio.Task[bytes], Link] = {}
     learners: set[Link] = set()
@@ -75,7 +75,7 @@ async def read(pool: Pool, request: Request, deadline: float) -> bytes:
             task.cancel()
 
 
-async def write(pool: Pool, request: Request, deadline: float) -> bytes:
+async def write(pool: Pool, request: UnaryRequest, deadline: float) -> bytes:
     """Send a request that must not be executed twice, and return its answer."""
     learners: set[Link] = set()
     repeats = 0
@@ -112,7 +112,7 @@ def _should_retry(pool: Pool, link: Link, error: EtcdError, learners: set[Link],
     return len(learners) < len(pool.links)
 
 
-async def _exchange(link: Link, request: Request, deadline: float) -> bytes:
+async def _exchange(link: Link, request: UnaryRequest, deadline: float) -> bytes:
     channel = link.ready
     if channel is None:
         raise Lost(errors.UNAVAILABLE, link.reason or "the connection was lost", unsent=True)

@@ -24,7 +24,16 @@ from quorate.client.endpoints import ChannelOptions
 from quorate.client.errors import EtcdError
 from quorate.client.tls import explain
 from quorate.client.transport import http2
-from quorate.client.transport.http2 import Data, GoAway, Headers, Pong, ProtocolError, Reset, Session, Settings
+from quorate.client.transport.http2 import (
+    Data,
+    GoAway,
+    Headers,
+    Http2Session,
+    Pong,
+    ProtocolError,
+    Reset,
+    SettingsReceived,
+)
 from quorate.proto.frames import FRAME_BYTES_DEFAULT, REFUSED_STREAM
 
 USER_AGENT: Final = "quorate-client"
@@ -192,7 +201,7 @@ class Channel(asyncio.Protocol):
         self.opened: asyncio.Future[None] = self.loop.create_future()
         self._options = options
         self._secure = secure
-        self._session = Session()
+        self._session = Http2Session()
         self._calls: dict[int, Call] = {}
         self._transport: asyncio.Transport | None = None
         self._fixed = ((":method", "POST"), (":scheme", "https" if secure else "http"), (":authority", authority))
@@ -343,7 +352,7 @@ class Channel(asyncio.Protocol):
             case Pong():
                 self._pinged_at = None
                 self._sent_until = 0.0
-            case Settings():
+            case SettingsReceived():
                 self.is_open = self.is_open or not self.opened.done()
                 if not self.opened.done():
                     self.opened.set_result(None)

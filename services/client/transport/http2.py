@@ -45,7 +45,7 @@ class Headers(NamedTuple):
 
 
 class Data(NamedTuple):
-    """Some bytes of an answer. Pass their number to `Session.consumed` after use."""
+    """Some bytes of an answer. Pass their number to `Http2Session.consumed` after use."""
 
     stream_id: int
     payload: bytes
@@ -68,7 +68,7 @@ class GoAway(NamedTuple):
     text: str
 
 
-class Settings:
+class SettingsReceived:
     """The server has sent its settings, so it speaks HTTP/2 and is responsive."""
 
 
@@ -76,7 +76,7 @@ class Pong:
     """The answer to a ping."""
 
 
-Event = Headers | Data | Reset | GoAway | Settings | Pong
+Event = Headers | Data | Reset | GoAway | SettingsReceived | Pong
 
 
 def header_block(fields: tuple[tuple[str, str], ...]) -> bytes:
@@ -100,7 +100,7 @@ class _Stream:
         self.consumed = 0
 
 
-class Session:
+class Http2Session:
     """One connection. After every other call, `output` returns the bytes to send."""
 
     def __init__(self) -> None:
@@ -221,7 +221,7 @@ class Session:
                 events.append(Reset(stream_id, frames.uint32(payload)))
             case frames.SETTINGS if not flags & ACK:
                 self._apply_settings(payload)
-                events.append(Settings())
+                events.append(SettingsReceived())
             case frames.PUSH_PROMISE:
                 raise ProtocolError("the server pushes, which it was told not to")
             case frames.PING:

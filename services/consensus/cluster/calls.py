@@ -42,7 +42,7 @@ _OPS: Final = frozenset(ClusterOp)
 Answer = Callable[[Message | EtcdError], None]
 
 
-class Condition(NamedTuple):
+class PendingCall(NamedTuple):
     """A waiting call. `check` returns True after it has answered the call."""
 
     check: Callable[[], bool]
@@ -80,7 +80,7 @@ class Promotions:
         return counted
 
 
-class Calls:
+class ClusterCalls:
     """Answers CLUSTER_CALLs of the api workers, and calls forwarded by other members."""
 
     def __init__(
@@ -93,7 +93,7 @@ class Calls:
         self._reads = reads
         self._direct_reads = direct_reads
         self._reports = reports
-        self._waiting: list[Condition] = []
+        self._waiting: list[PendingCall] = []
         self._passed_on: dict[int, tuple[Answer, float]] = {}
         self._number = replica.first_number  # unique, as an old answer may arrive after a restart
 
@@ -514,7 +514,7 @@ class Calls:
         if len(self._waiting) >= WAITING_MAX:
             answer(errors.TOO_MANY_REQUESTS)
             return
-        self._waiting.append(Condition(check, answer, system.clock.monotonic() + timeout_s, late))
+        self._waiting.append(PendingCall(check, answer, system.clock.monotonic() + timeout_s, late))
         self._replica.schedule()
 
     def check_waiting(self, now: float) -> None:

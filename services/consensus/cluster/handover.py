@@ -18,7 +18,7 @@ from typing import Final
 
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.loop.storage_stream import StorageStream
-from quorate.consensus.peers.frames import Condition, ConditionMessage, ConditionQuery
+from quorate.consensus.peers.frames import ConditionMessage, ConditionQuery, ConditionReply
 from quorate.consensus.raft.messages import NOBODY
 from quorate.node import logs
 from quorate.wire.messages import APPLIED_AGAIN_S
@@ -187,14 +187,14 @@ class Resignation:
         self._again_at = 0.0
         self._tried: set[int] = set()
         self._querying_since: float | None = None
-        self._conditions: dict[int, tuple[float, Condition]] = {}  # the last answers since then, with their times
+        self._conditions: dict[int, tuple[float, ConditionReply]] = {}  # the last answers since then, with their times
 
     def receive(self, message: ConditionMessage, now: float) -> None:
         """Answer a question about this member's condition, or note the answer of another member."""
         replica = self._replica
         if isinstance(message, ConditionQuery):
             condition = (self._stream.applied_index, self._fitness.is_well)
-            replica.network.send(Condition(replica.id, message.from_id, replica.core.term, *condition))
+            replica.network.send(ConditionReply(replica.id, message.from_id, replica.core.term, *condition))
         elif self._querying_since is not None and message.term == replica.core.term:
             self._conditions[message.from_id] = now, message
 

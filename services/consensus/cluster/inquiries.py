@@ -18,7 +18,7 @@ from typing import Final
 from google.protobuf.message import Message
 
 from quorate.consensus.loop.replica import Replica
-from quorate.consensus.peers.handshake import Request, answer, pack_response
+from quorate.consensus.peers.handshake import PeerRequest, answer, pack_response
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
@@ -67,7 +67,7 @@ class Inquiries:
         self._number = 0
         self._pending: dict[int, Future[Outcome]] = {}  # requests to storage, by chunk number
 
-    def answer(self, request: Request, body: bytes) -> bytes:
+    def answer(self, request: PeerRequest, body: bytes) -> bytes:
         """Answer a request that opens no stream. Blocks, so it must not run in the loop's thread."""
         if request.path == HASH_KV:
             return self._hash_kv(request, body)
@@ -80,7 +80,7 @@ class Inquiries:
         reached = filter(self._replica.network.has_reached, membership.members)
         return answer(request, membership, has_leader, index, reached)
 
-    def _hash_kv(self, request: Request, body: bytes) -> bytes:
+    def _hash_kv(self, request: PeerRequest, body: bytes) -> bytes:
         cluster = self._replica.membership.cluster_id
         if request.method != "GET":
             return self._refused(HTTPStatus.METHOD_NOT_ALLOWED, "Method Not Allowed")
@@ -116,7 +116,7 @@ class Inquiries:
         member_id = f"{self._replica.id:x}"
         return self._packed({"id": member_id, "version": release(), "db_bytes": status.dbSize})
 
-    def _promote(self, request: Request) -> bytes:
+    def _promote(self, request: PeerRequest) -> bytes:
         if request.method != "POST":
             return self._refused(HTTPStatus.METHOD_NOT_ALLOWED, "Method Not Allowed")
         text = request.path.removeprefix(PROMOTE)

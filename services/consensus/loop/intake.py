@@ -18,9 +18,9 @@ from quorate.consensus.members.membership import Membership
 from quorate.consensus.peers.frames import (
     Call,
     CallReply,
-    Condition,
     ConditionMessage,
     ConditionQuery,
+    ConditionReply,
     PeerMessage,
     SnapshotAck,
     SnapshotChunk,
@@ -50,7 +50,7 @@ log = logs.named("raft")
 
 # Tuples, because `isinstance` checks them much faster than unions.
 _PROMISED: Final = (Vote, PreVote, Append)  # messages answered with a vote or an acknowledgement
-_BESIDE_RAFT: Final = (Call, CallReply, ConditionQuery, Condition)
+_BESIDE_RAFT: Final = (Call, CallReply, ConditionQuery, ConditionReply)
 _OF_SNAPSHOTS: Final = (SnapshotMeta, SnapshotChunk, SnapshotAck, SnapshotEnd)
 
 

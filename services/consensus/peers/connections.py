@@ -41,7 +41,7 @@ Contexts = Callable[[], ssl.SSLContext]
 VerifyPeer = Callable[[ssl.SSLSocket, str | None], object]  # raises PeerRefused; the address is None for outgoing ones
 
 
-class Refused(Exception):
+class DialRefused(Exception):
     """The other member refused the connection."""
 
     def __init__(self, status: HTTPStatus, reason: str = "") -> None:
@@ -122,7 +122,7 @@ def dial(
     """Connect to another member and return the accepted connection; blocks. `local_host` is the source address, if
     given.
 
-    Raises OSError, ValueError, BadRequest, Refused or PeerRefused.
+    Raises OSError, ValueError, BadRequest, DialRefused or PeerRefused.
     """
     parts = urlsplit(url)
     deadline = system.clock.monotonic() + timeout_s
@@ -143,7 +143,7 @@ def dial(
             connection.sendall(pack_hello(hello, parts.netloc))
         status = parse_status(read_head(connection, deadline))
         if status is not HTTPStatus.SWITCHING_PROTOCOLS:
-            raise Refused(status, _reason_of(connection, deadline))
+            raise DialRefused(status, _reason_of(connection, deadline))
     except BaseException:
         connection.close()
         raise
@@ -216,7 +216,7 @@ def listen(url: str, reuse_port: bool = False) -> list[socket.socket]:
     return listeners
 
 
-class Stream:
+class PeerStream:
     """An accepted connection: sends frames, receives messages.
 
     Frames beyond `buffer_bytes_max` are dropped; Raft repeats them.
@@ -229,7 +229,7 @@ class Stream:
         decoder: Decoder,
         buffer_bytes_max: int,
         on_messages: Callable[[list[PeerMessage]], None],
-        on_close: Callable[[Stream, str], None],
+        on_close: Callable[[PeerStream, str], None],
     ) -> None:
         """`on_close` gets the reason, which is empty if this side closed the connection."""
         connection.setblocking(False)

@@ -125,7 +125,7 @@ class ConditionQuery(NamedTuple):
     term: int
 
 
-class Condition(NamedTuple):
+class ConditionReply(NamedTuple):
     """The answer to a ConditionQuery."""
 
     from_id: int
@@ -173,7 +173,7 @@ class SnapshotEnd(NamedTuple):
     crc: int
 
 
-ConditionMessage = ConditionQuery | Condition
+ConditionMessage = ConditionQuery | ConditionReply
 PeerMessage = Message | Call | CallReply | ConditionMessage | SnapshotMeta | SnapshotChunk | SnapshotAck | SnapshotEnd
 
 _REFUSALS = list(Refusal)
@@ -221,7 +221,7 @@ def _body(message: PeerMessage) -> tuple[FrameType, list[bytes]]:
             return FrameType.CALL_REPLY, [_CALL.pack(message.number, message.error_id), message.body]
         case ConditionQuery():
             return FrameType.CONDITION_QUERY, []
-        case Condition():
+        case ConditionReply():
             return FrameType.CONDITION, [_CONDITION.pack(message.applied_index, message.is_well)]
         case SnapshotMeta():
             return FrameType.SNAPSHOT_META, [message.body]
@@ -294,7 +294,7 @@ _PARSERS: Final[dict[int, Callable[[int, int, int, bytes], PeerMessage]]] = {
     FrameType.CALL: _with_rest(Call, _CALL),
     FrameType.CALL_REPLY: _with_rest(CallReply, _CALL),
     FrameType.CONDITION_QUERY: _fixed(ConditionQuery, Struct("")),
-    FrameType.CONDITION: _fixed(Condition, _CONDITION),
+    FrameType.CONDITION: _fixed(ConditionReply, _CONDITION),
     FrameType.SNAPSHOT_META: _with_rest(SnapshotMeta, Struct("")),
     FrameType.SNAPSHOT_CHUNK: _with_rest(SnapshotChunk, _CHUNK),
     FrameType.SNAPSHOT_ACK: _fixed(SnapshotAck, _U64),

@@ -53,7 +53,7 @@ class Hello:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class PeerRequest:
     """The head of a request."""
 
     method: str
@@ -82,7 +82,7 @@ def pack_hello(hello: Hello, host: str) -> bytes:
     return "\r\n".join(lines).encode()
 
 
-def parse_request(head: bytes) -> Request:
+def parse_request(head: bytes) -> PeerRequest:
     """Parse a head that includes its empty line. BadRequest if it is invalid."""
     try:
         first, *rest = head.decode("ascii").removesuffix("\r\n\r\n").split("\r\n")
@@ -97,10 +97,10 @@ def parse_request(head: bytes) -> Request:
         raise BadRequest("not an HTTP request") from error
     if not version.startswith("HTTP/1."):
         raise BadRequest(version)
-    return Request(method, target.partition("?")[0], headers)
+    return PeerRequest(method, target.partition("?")[0], headers)
 
 
-def parse_hello(request: Request) -> Hello | None:
+def parse_hello(request: PeerRequest) -> Hello | None:
     """The stream request in `request`; None if it is any other request."""
     if not request.path.startswith(STREAM_PATH) or request.headers.get("upgrade") != PROTOCOL:
         return None
@@ -176,7 +176,7 @@ def parse_status(head: bytes) -> HTTPStatus:
 
 
 def answer(
-    request: Request, membership: Membership, has_leader: bool, seen_index: int, reached: Iterable[int] = ()
+    request: PeerRequest, membership: Membership, has_leader: bool, seen_index: int, reached: Iterable[int] = ()
 ) -> bytes:
     """Answer a plain HTTP client on the peer port.
 

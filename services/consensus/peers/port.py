@@ -24,7 +24,7 @@ from quorate.consensus.peers.handshake import (
     SNAPSHOT,
     BadRequest,
     Hello,
-    Request,
+    PeerRequest,
     check_hello,
     pack_response,
     parse_hello,
@@ -50,8 +50,8 @@ PIECE_BYTES: Final = 65_536
 class Handlers(NamedTuple):
     """The handlers for everything but streams. Each is called in a handshake thread, and may block it."""
 
-    request: Callable[[Request, bytes], bytes]  # answers plain HTTP
-    claim: Callable[[Request], bytes]  # answers a member that lost its log
+    request: Callable[[PeerRequest, bytes], bytes]  # answers plain HTTP
+    claim: Callable[[PeerRequest], bytes]  # answers a member that lost its log
     snapshot: Callable[[socket.socket, Hello], None]  # receives one on a verified connection
     client: Callable[[socket.socket], None]  # serves HTTP/2 after its preface
 

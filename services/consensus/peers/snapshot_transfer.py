@@ -27,7 +27,7 @@ import google_crc32c
 
 from quorate.consensus.log.segments import FILE_MODE
 from quorate.consensus.members.membership import Member, Membership, json_object, membership_from_json, membership_json
-from quorate.consensus.peers.connections import Refused
+from quorate.consensus.peers.connections import DialRefused
 from quorate.consensus.peers.frames import (
     Decoder,
     FrameDamaged,
@@ -166,7 +166,7 @@ def send(dial: Dial, own_id: int, member: Member, snapshot: Snapshot, term: int)
     try:
         with _connect(dial, member.peer_urls, Hello(SNAPSHOT, cluster_id, own_id, member.id)) as connection:
             _send_file(FrameSocket(connection, cluster_id, own_id, member.id), (own_id, member.id, term), snapshot)
-    except (OSError, BadRequest, Refused, PeerRefused, FrameDamaged, ValueError) as error:
+    except (OSError, BadRequest, DialRefused, PeerRefused, FrameDamaged, ValueError) as error:
         log.warn("failed to send snapshot", to=f"{member.id:x}", index=snapshot.index, error=explain(error))
         return False
     took = f"{system.clock.monotonic() - started:.3f}s"
@@ -179,7 +179,7 @@ def _connect(dial: Dial, urls: tuple[str, ...], hello: Hello) -> socket.socket:
     for url in urls:
         try:
             return dial(url, hello)
-        except (OSError, ValueError, BadRequest, Refused, PeerRefused) as error:
+        except (OSError, ValueError, BadRequest, DialRefused, PeerRefused) as error:
             failure = error
     raise failure
 

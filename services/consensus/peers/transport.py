@@ -26,7 +26,7 @@ from typing import Final, Protocol
 
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import snapshot_transfer
-from quorate.consensus.peers.connections import Contexts, Refused, Stream, VerifyPeer, dial, tune
+from quorate.consensus.peers.connections import Contexts, DialRefused, PeerStream, VerifyPeer, dial, tune
 from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
 from quorate.consensus.peers.handshake import BULK, URGENT, BadRequest, Hello
 from quorate.consensus.peers.snapshot_transfer import Snapshot
@@ -94,7 +94,7 @@ class Link:
 
     kind: str
     buffer_bytes_max: int
-    outgoing: Stream | None = None
+    outgoing: PeerStream | None = None
     dialling: bool = False
     retry_s: float = RETRY_S
     timer: asyncio.TimerHandle | None = None
@@ -139,9 +139,9 @@ class Peers:
         self._started = started
         self._receiver = receiver
         self._on_removed = on_removed
-        self._incoming: dict[tuple[int, str], Stream] = {}
+        self._incoming: dict[tuple[int, str], PeerStream] = {}
         self._levels: dict[int, int] = {}  # by member: as its newest stream said
-        self._dirty: set[Stream] = set()
+        self._dirty: set[PeerStream] = set()
         self._closed = False
 
     # --- the driver's side ---
@@ -260,7 +260,7 @@ class Peers:
         outcome: socket.socket | Exception
         try:
             outcome = self._settings.dial(url, hello)
-        except (OSError, ValueError, BadRequest, Refused, PeerRefused) as error:
+        except (OSError, ValueError, BadRequest, DialRefused, PeerRefused) as error:
             outcome = error
         with contextlib.suppress(RuntimeError):  # the loop has stopped meanwhile
             self._loop.call_soon_threadsafe(self._dialled, peer, link, url, outcome)
@@ -276,9 +276,13 @@ class Peers:
             return
         if gone:
             return
-        if isinstance(outcome, Refused) and outcome.status is HTTPStatus.GONE:
+        if isinstance(outcome, DialRefused) and outcome.status is HTTPStatus.GONE:
             self._on_removed()
-        if isinstance(outcome, Refused) and outcome.status is HTTPStatus.CONFLICT and self._receiver().has_empty_log:
+        if (
+            isinstance(outcome, DialRefused)
+            and outcome.status is HTTPStatus.CONFLICT
+            and self._receiver().has_empty_log
+        ):
             self._receiver().on_log_forgotten(peer.id)
         self._complain(peer, url, explain(outcome))
         peer.next_url += 1
@@ -305,20 +309,20 @@ class Peers:
         link.retry_s = RETRY_S
         decoder = Decoder(self.membership.cluster_id, peer.id, self._settings.member_id)
         on_close = partial(self._lost, peer, link)
-        link.outgoing = Stream(
+        link.outgoing = PeerStream(
             self._loop, connection, decoder, link.buffer_bytes_max, self._receiver().enqueue, on_close
         )
         if all(each.outgoing for each in peer.links.values()):
             peer.complaints.clear()
         self._update_active(peer)
 
-    def _lost(self, peer: Peer, link: Link, stream: Stream, _reason: str) -> None:
+    def _lost(self, peer: Peer, link: Link, stream: PeerStream, _reason: str) -> None:
         link.outgoing = None
         self._count(peer, stream)
         if not self._closed and self.peers.get(peer.id) is peer:
             self._retry(peer, link)
 
-    def _count(self, peer: Peer, stream: Stream) -> None:
+    def _count(self, peer: Peer, stream: PeerStream) -> None:
         """Add the counters of a closed stream to those of its member."""
         self._dirty.discard(stream)
         peer.sent_bytes += stream.sent_bytes
@@ -336,13 +340,13 @@ class Peers:
             peer.disconnects += 1
             log.warn("peer became inactive", peer_id=f"{peer.id:x}")
 
-    def _stream_to(self, member_id: int, kind: str) -> Stream | None:
+    def _stream_to(self, member_id: int, kind: str) -> PeerStream | None:
         """The stream that this member dialled, or else the one that the other member did."""
         peer = self.peers.get(member_id)
         dialled = peer.links[kind].outgoing if peer is not None else None
         return self._incoming.get((member_id, kind)) if dialled is None else dialled
 
-    def _streams(self, member_id: int) -> list[Stream]:
+    def _streams(self, member_id: int) -> list[PeerStream]:
         """All open streams with a member, in both directions."""
         links = self.peers[member_id].links.values()
         dialled = [link.outgoing for link in links if link.outgoing is not None]
@@ -379,11 +383,11 @@ class Peers:
         decoder = Decoder(hello.cluster_id, hello.from_id, hello.to_id)
         bytes_max = BULK_BUFFER_BYTES_MAX if hello.kind == BULK else URGENT_BUFFER_BYTES_MAX
         on_close = partial(self._ended, key)
-        self._incoming[key] = Stream(self._loop, connection, decoder, bytes_max, self._receiver().enqueue, on_close)
+        self._incoming[key] = PeerStream(self._loop, connection, decoder, bytes_max, self._receiver().enqueue, on_close)
         if (peer := self.peers.get(hello.from_id)) is not None:
             self._update_active(peer)
 
-    def _ended(self, key: tuple[int, str], stream: Stream, reason: str) -> None:
+    def _ended(self, key: tuple[int, str], stream: PeerStream, reason: str) -> None:
         if self._incoming.get(key) is stream:
             del self._incoming[key]
         self._dirty.discard(stream)

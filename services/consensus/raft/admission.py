@@ -15,10 +15,10 @@ from quorate.consensus.raft.messages import (
     Refusal,
     Role,
 )
-from quorate.consensus.raft.state import State
+from quorate.consensus.raft.state import RaftState
 
 
-def offer(state: State, kind: int, payload: bytes) -> Refusal | None:
+def offer(state: RaftState, kind: int, payload: bytes) -> Refusal | None:
     """Append a proposal on the leader, or refuse it while the leader is overloaded or hands over."""
     if state.transferee != NOBODY:
         return Refusal.TRANSFERRING
@@ -34,7 +34,7 @@ def offer(state: State, kind: int, payload: bytes) -> Refusal | None:
     return None
 
 
-def on_forward(state: State, message: Forward) -> None:
+def on_forward(state: RaftState, message: Forward) -> None:
     """Handle a proposal forwarded by another member. Only a refusal is answered; the log itself shows an accepted
     entry.
     """
@@ -47,12 +47,12 @@ def on_forward(state: State, message: Forward) -> None:
         state.messages.append(ForwardRefused(state.id, message.from_id, 0, message.ref, refusal))
 
 
-def on_forward_refused(state: State, message: ForwardRefused) -> None:
+def on_forward_refused(state: RaftState, message: ForwardRefused) -> None:
     """The receiver refused a proposal that this member forwarded. Report it to the host."""
     state.refused_proposals.append((message.ref, message.refusal))
 
 
-def offer_conf_change(state: State, changes: Sequence[ConfChange], context: bytes) -> Refusal | None:
+def offer_conf_change(state: RaftState, changes: Sequence[ConfChange], context: bytes) -> Refusal | None:
     """Start a membership change on the leader.
 
     Only one change runs at a time, and none before an entry of the leader's own term is committed.

@@ -63,7 +63,7 @@ from quorate.consensus.raft.messages import (
     VoteResp,
 )
 from quorate.consensus.raft.progress import Progress
-from quorate.consensus.raft.state import Dice, State
+from quorate.consensus.raft.state import Dice, RaftState
 
 _NEW = HardState()
 _NO_MEMBERS = ConfState()
@@ -100,7 +100,7 @@ class RaftCore:
         the two.
         """
         log = RaftLog(storage, base_index, base_term, entries)
-        self._state = State(config, hard_state, log, conf_state, applied_index, rng)
+        self._state = RaftState(config, hard_state, log, conf_state, applied_index, rng)
         self._duties = Duties(self._state, hard_state)
 
     # State that the host may read at any time
@@ -407,7 +407,7 @@ class RaftCore:
             _finish_conf_change(state)
 
 
-def _finish_conf_change(state: State) -> None:
+def _finish_conf_change(state: RaftState) -> None:
     """Finish a membership change after the new configuration is committed and every member was informed.
 
     Removed members are dropped, and a removed leader steps down.
@@ -422,7 +422,7 @@ def _finish_conf_change(state: State) -> None:
         replication.confirm_reads(state)  # removed members answer no more
 
 
-_STEPS: dict[type[Any], Callable[[State, Any], None]] = {
+_STEPS: dict[type[Any], Callable[[RaftState, Any], None]] = {
     Append: replication.on_append,
     AppendAck: replication.on_append_ack,
     AppendReject: replication.on_append_reject,

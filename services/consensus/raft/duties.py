@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.consensus.raft.log import ALL_BYTES
 from quorate.consensus.raft.messages import NOBODY, HardState, Ready, Role, SoftState
-from quorate.consensus.raft.state import State
+from quorate.consensus.raft.state import RaftState
 
 
 class Duties:
@@ -12,7 +12,7 @@ class Duties:
 
     __slots__ = ("_hard_state", "_soft_state", "_state")
 
-    def __init__(self, state: State, hard_state: HardState):
+    def __init__(self, state: RaftState, hard_state: HardState):
         """`hard_state` is the state on disk."""
         self._state = state
         self._hard_state = HardState(hard_state.term, hard_state.vote, hard_state.commit)

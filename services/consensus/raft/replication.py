@@ -32,12 +32,12 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.consensus.raft.progress import Progress, ProgressState
 from quorate.consensus.raft.quorum import agreed_value
-from quorate.consensus.raft.state import State
+from quorate.consensus.raft.state import RaftState
 
 # Leader
 
 
-def send_appends(state: State) -> None:
+def send_appends(state: RaftState) -> None:
     """Send each follower its missing entries, as far as its window allows."""
     state.send_due = False
     for member_id, progress in state.progress.items():
@@ -45,7 +45,7 @@ def send_appends(state: State) -> None:
             _send_to(state, member_id, progress)
 
 
-def _send_to(state: State, member_id: int, progress: Progress) -> None:
+def _send_to(state: RaftState, member_id: int, progress: Progress) -> None:
     if progress.state is ProgressState.PROBE:
         if not progress.is_paused:
             _send_append(state, member_id, progress)
@@ -67,7 +67,7 @@ def _send_to(state: State, member_id: int, progress: Progress) -> None:
         state.messages.append(Commit(state.id, member_id, state.term, commit))
 
 
-def _send_append(state: State, member_id: int, progress: Progress, is_probe: bool = False) -> bool:
+def _send_append(state: RaftState, member_id: int, progress: Progress, is_probe: bool = False) -> bool:
     """Send one Append from next_index on. Returns False if a snapshot is needed instead.
 
     The Append has no entries if there are none to send, or if `is_probe` asks only for the follower's position.
@@ -93,7 +93,7 @@ def _send_append(state: State, member_id: int, progress: Progress, is_probe: boo
     return True
 
 
-def on_append_ack(state: State, message: AppendAck) -> None:
+def on_append_ack(state: RaftState, message: AppendAck) -> None:
     """A follower has the log up to `match_index` on its disk."""
     progress = state.progress.get(message.from_id)
     if progress is None or state.role is not Role.LEADER:
@@ -118,7 +118,7 @@ def on_append_ack(state: State, message: AppendAck) -> None:
             election.maybe_send_timeout_now(state)
 
 
-def maybe_commit(state: State) -> None:
+def maybe_commit(state: RaftState) -> None:
     """Commit the entries that a quorum has on disk. Only an entry of this term can commit older ones (paper 5.4.2,
     figure 8).
     """
@@ -128,7 +128,7 @@ def maybe_commit(state: State) -> None:
         state.send_due = True
 
 
-def on_append_reject(state: State, message: AppendReject) -> None:
+def on_append_reject(state: RaftState, message: AppendReject) -> None:
     """Move back towards the last position at which both logs can be equal (paper 5.3, last paragraphs)."""
     progress = state.progress.get(message.from_id)
     if progress is None or state.role is not Role.LEADER:
@@ -148,7 +148,7 @@ def on_append_reject(state: State, message: AppendReject) -> None:
     state.send_due = True
 
 
-def send_heartbeats(state: State) -> None:
+def send_heartbeats(state: RaftState) -> None:
     """Send the tick's heartbeat. The answers also reveal lost Appends."""
     for member_id, progress in state.progress.items():
         if member_id != state.id:
@@ -156,12 +156,12 @@ def send_heartbeats(state: State) -> None:
             _send_heartbeat(state, member_id, progress)
 
 
-def _send_heartbeat(state: State, member_id: int, progress: Progress) -> None:
+def _send_heartbeat(state: RaftState, member_id: int, progress: Progress) -> None:
     commit = min(progress.match_index, state.commit_index)
     state.messages.append(Heartbeat(state.id, member_id, state.term, commit, state.read_rounds.seq))
 
 
-def on_heartbeat_ack(state: State, message: HeartbeatAck) -> None:
+def on_heartbeat_ack(state: RaftState, message: HeartbeatAck) -> None:
     """The follower is alive, and knew no newer leader when the heartbeat arrived."""
     progress = state.progress.get(message.from_id)
     if progress is None or state.role is not Role.LEADER:
@@ -178,7 +178,7 @@ def on_heartbeat_ack(state: State, message: HeartbeatAck) -> None:
             confirm_reads(state)
 
 
-def _probe_for_losses(state: State, member_id: int, progress: Progress) -> None:
+def _probe_for_losses(state: RaftState, member_id: int, progress: Progress) -> None:
     progress.is_paused = False
     state.send_due = True
     if progress.state is not ProgressState.REPLICATE or progress.match_index >= state.log.last_index:
@@ -189,7 +189,7 @@ def _probe_for_losses(state: State, member_id: int, progress: Progress) -> None:
         _send_append(state, member_id, progress, is_probe=True)  # a follower that missed an Append rejects this one
 
 
-def report_snapshot(state: State, member_id: int, ok: bool, index: int) -> None:
+def report_snapshot(state: RaftState, member_id: int, ok: bool, index: int) -> None:
     """Resume sending after a snapshot, behind it if it arrived. Sending starts with the next answer or tick."""
     progress = state.progress.get(member_id)
     if progress is None or progress.state is not ProgressState.SNAPSHOT:
@@ -201,7 +201,7 @@ def report_snapshot(state: State, member_id: int, ok: bool, index: int) -> None:
 # Reads
 
 
-def start_reads(state: State) -> None:
+def start_reads(state: RaftState) -> None:
     """Start a round for the waiting reads, but not before the term's no-op is committed (etcd #7331)."""
     if state.commit_index < state.term_start_index:
         return
@@ -214,7 +214,7 @@ def start_reads(state: State) -> None:
         confirm_reads(state)  # there is no other voter to confirm them
 
 
-def confirm_reads(state: State) -> None:
+def confirm_reads(state: RaftState) -> None:
     """Release the reads of all rounds that a quorum has confirmed. The quorum may have changed since a round began."""
     rounds = state.read_rounds
     seqs = {member: progress.read_seq for member, progress in state.progress.items()}
@@ -227,7 +227,7 @@ def confirm_reads(state: State) -> None:
                 state.messages.append(ReadResp(state.id, read.from_id, state.term, read.ctx, confirmed.read_index))
 
 
-def request_read_index(state: State) -> None:
+def request_read_index(state: RaftState) -> None:
     """Send the leader a request for this follower's waiting reads."""
     if state.leader_id == NOBODY:
         return
@@ -236,7 +236,7 @@ def request_read_index(state: State) -> None:
         state.messages.append(ReadReq(state.id, state.leader_id, state.term, ctx))
 
 
-def on_read_req(state: State, message: ReadReq) -> None:
+def on_read_req(state: RaftState, message: ReadReq) -> None:
     """Answer at once if this member and the sender are a quorum; otherwise add the request to the waiting reads.
 
     The sender was in this term when it sent the request, which is after its reads began, and this member is in it now.
@@ -253,7 +253,7 @@ def on_read_req(state: State, message: ReadReq) -> None:
         state.read_rounds.add(message.ctx, message.from_id)
 
 
-def on_read_resp(state: State, message: ReadResp) -> None:
+def on_read_resp(state: RaftState, message: ReadResp) -> None:
     """Release the reads that waited for this answer of the leader."""
     for ctx in state.read_requests.answer(message.ctx):
         state.read_states.append(ReadState(ctx, message.read_index))
@@ -262,7 +262,7 @@ def on_read_resp(state: State, message: ReadResp) -> None:
 # Follower
 
 
-def follow_leader(state: State, leader_id: int) -> None:
+def follow_leader(state: RaftState, leader_id: int) -> None:
     """Process the fact that a message of this term's leader arrived: follow it and restart the election timeout."""
     if state.role is not Role.FOLLOWER:
         if state.role is Role.LEADER:
@@ -288,7 +288,7 @@ def _check_entries(message: Append) -> None:
                 raise ImpossibleMessage(f"entry {entry.index} cannot be read: {error}") from error
 
 
-def _check_history(state: State, message: Append, index: int) -> None:
+def _check_history(state: RaftState, message: Append, index: int) -> None:
     """Raise OtherHistory if the leader has a different entry at the committed `index`.
 
     The payloads are compared as well, because two clusters that were founded separately count their terms from the same
@@ -305,7 +305,7 @@ def _check_history(state: State, message: Append, index: int) -> None:
         raise OtherHistory(f"the committed entry {index} is another one")
 
 
-def on_append(state: State, message: Append) -> None:
+def on_append(state: RaftState, message: Append) -> None:
     """Append the leader's entries if the logs agree up to them."""
     _check_entries(message)
     follow_leader(state, message.from_id)
@@ -334,7 +334,7 @@ def on_append(state: State, message: Append) -> None:
     state.advance_commit(min(message.commit, last_index))
 
 
-def maybe_acknowledge(state: State) -> None:
+def maybe_acknowledge(state: RaftState) -> None:
     """Acknowledge the entries that are durable and equal to the leader's, once the term is durable too."""
     durability = state.durability
     if state.leader_id == NOBODY or durability.term != state.term:
@@ -348,20 +348,20 @@ def maybe_acknowledge(state: State) -> None:
         state.ack_due = False
 
 
-def on_heartbeat(state: State, message: Heartbeat) -> None:
+def on_heartbeat(state: RaftState, message: Heartbeat) -> None:
     """Answer the leader's heartbeat at once: the answer promises nothing about the log."""
     follow_leader(state, message.from_id)
     _learn_commit(state, message.commit)
     state.messages.append(HeartbeatAck(state.id, message.from_id, state.term, message.read_seq))
 
 
-def on_commit(state: State, message: Commit) -> None:
+def on_commit(state: RaftState, message: Commit) -> None:
     """More entries that this member acknowledged are committed."""
     follow_leader(state, message.from_id)
     _learn_commit(state, message.commit)
 
 
-def _learn_commit(state: State, commit: int) -> None:
+def _learn_commit(state: RaftState, commit: int) -> None:
     """Advance the commit index. The leader never sends one beyond the entries that this member acknowledged to it."""
     last_index = state.log.last_index
     if commit > last_index:
@@ -369,7 +369,7 @@ def _learn_commit(state: State, commit: int) -> None:
     state.advance_commit(commit)
 
 
-def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
+def on_install_snapshot(state: RaftState, message: InstallSnapshot) -> None:
     """Replace the log by a snapshot, unless the log already has the snapshot's last entry (paper section 7)."""
     follow_leader(state, message.from_id)
     snapshot = message.snapshot

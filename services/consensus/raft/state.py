@@ -40,7 +40,7 @@ class Dice(Protocol):
         """A number in [0, stop)."""
 
 
-class State:
+class RaftState:
     """Invariant: applied_index <= delivered_index <= commit_index <= log.last_index.
 
     Entries are handed to storage only when they are durable on this member: delivered_index <= durability.stable_index

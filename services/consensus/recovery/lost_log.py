@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from quorate.consensus.cluster.calls import Calls
+from quorate.consensus.cluster.calls import ClusterCalls
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.segments import segment_paths, write_durably
 from quorate.consensus.log.wal import Wal
@@ -179,7 +179,7 @@ class Rejoining:
     the current commit index, because storage reports its position only from time to time.
     """
 
-    def __init__(self, replica: Replica, stream: StorageStream, calls: Calls, directory: Path) -> None:
+    def __init__(self, replica: Replica, stream: StorageStream, calls: ClusterCalls, directory: Path) -> None:
         self.recoveries = 0  # since the start of this process
         self._replica = replica
         self._stream = stream

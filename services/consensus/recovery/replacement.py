@@ -18,11 +18,11 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from quorate.consensus.cluster.calls import Calls
+from quorate.consensus.cluster.calls import ClusterCalls
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members.membership import Member, Membership, derive_member_id, pack_newcomer
 from quorate.consensus.peers.connections import Contexts, ask_peer
-from quorate.consensus.peers.handshake import REPLACE_PATH, BadRequest, Request, pack_response
+from quorate.consensus.peers.handshake import REPLACE_PATH, BadRequest, PeerRequest, pack_response
 from quorate.consensus.raft.confchange import replacement
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
@@ -99,7 +99,7 @@ def _headers(claim: Claim) -> dict[str, str]:
     }
 
 
-def parse_claim(request: Request) -> Claim:
+def parse_claim(request: PeerRequest) -> Claim:
     """Read a claim from the headers. BadRequest if they are invalid."""
     try:
         cluster, lost = (int(request.headers[name], 16) for name in ("x-etcd-cluster-id", "x-server-from"))
@@ -121,14 +121,14 @@ def _unpack(fields: Any) -> Grant:
 class Replacing:
     """The leader's side. Called from handshake threads; the decision is made in the loop."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, replica: Replica, calls: Calls) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, replica: Replica, calls: ClusterCalls) -> None:
         self._loop = loop
         self._replica = replica
         self._calls = calls
         self._loop_thread = threading.get_ident()
         self._votes: dict[int, bool] = {}  # by new id: whether the old id had a vote
 
-    def answer(self, request: Request) -> bytes:
+    def answer(self, request: PeerRequest) -> bytes:
         """The response to a claim; blocks."""
         assert threading.get_ident() != self._loop_thread
         done: Future[tuple[HTTPStatus, bytes]] = Future()

@@ -4,11 +4,11 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import Group, exactly
+from quorate.ctl.commands import CommandGroup, exactly
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
 
-alarm: Final = Group("alarm", help="Alarm related commands.")
+alarm: Final = CommandGroup("alarm", help="Alarm related commands.")
 
 
 @alarm.subcommand("", name="list", takes=exactly(0, "alarm list command accepts no arguments"))

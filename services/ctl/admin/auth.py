@@ -5,14 +5,14 @@ from typing import Final
 from quorate.client import errors, methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
-from quorate.ctl.commands import Group, exactly
+from quorate.ctl.commands import CommandGroup, exactly
 from quorate.ctl.settings import Settings
 from quorate.proto import rpc_pb2 as rpc
 
 ROOT_ROLE_MISSING = "etcdserver: root user does not have root role"
 
 
-auth: Final = Group("auth", help="Enable or disable authentication.")
+auth: Final = CommandGroup("auth", help="Enable or disable authentication.")
 
 
 @auth.subcommand("", takes=exactly(0, "auth enable command does not accept any arguments"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-from quorate.ctl.commands import Group, exactly
+from quorate.ctl.commands import CommandGroup, exactly
 from quorate.ctl.failures import Failure
 from quorate.ctl.keys.explore import show, size
 from quorate.ctl.output.visible import sentence
@@ -16,7 +16,9 @@ LIST_S: Final = 120.0
 WORK_S: Final = 6 * 3600.0
 NO_WORDS: Final = exactly(0, "backup commands take no arguments: the member's --backup-to names the place")
 
-backup = Group("backup", help="The continuous backup of members with --backup-to. For one file, use `snapshot save`.")
+backup = CommandGroup(
+    "backup", help="The continuous backup of members with --backup-to. For one file, use `snapshot save`."
+)
 
 
 @backup.subcommand("", name="list", takes=NO_WORDS)

@@ -10,7 +10,7 @@ from typing import Final
 from quorate.client import methods
 from quorate.client.aio import AsyncClient, client_of
 from quorate.ctl import go_text
-from quorate.ctl.commands import PROGRAM, Group
+from quorate.ctl.commands import PROGRAM, CommandGroup
 from quorate.ctl.failures import BAD_FEATURE, ERROR, INVALID_INPUT, Failure
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -30,7 +30,7 @@ SCALE_LOADS: Final = {"s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 5
 NAMES: Final = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
 
 
-check: Final = Group("check", help="Check properties of a cluster.")
+check: Final = CommandGroup("check", help="Check properties of a cluster.")
 
 
 @dataclass(slots=True)

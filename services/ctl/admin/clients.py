@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from quorate.ctl.commands import Group, command, exactly
+from quorate.ctl.commands import CommandGroup, command, exactly
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import number, text
 from quorate.ctl.keys.explore import show, size
@@ -22,7 +22,9 @@ LISTED_MAX: Final = 1_000  # clients in one answer
 COLUMNS: Final = ["member", "address", "user", "api", "conns", "calls/s", "refused/s", "in/s", "out/s", "watchers"]
 _SIZE: Final = re.compile(r"(\d{1,13}(?:\.\d{1,3})?) ?(?:([kmg])(i?))?b?", re.IGNORECASE | re.ASCII)
 
-limit = Group("limit", help="Limits of users. Each member refuses the calls above them with `too many requests`.")
+limit = CommandGroup(
+    "limit", help="Limits of users. Each member refuses the calls above them with `too many requests`."
+)
 
 
 @command(

@@ -23,7 +23,7 @@ from quorate.doctor import space
 from quorate.doctor.cluster import diagnose
 from quorate.doctor.findings import Answer, has_fault
 from quorate.doctor.shell import FILES, REMARK, ROOT, Shell, quote, variable_of
-from quorate.doctor.survey import Foreign, Report, Survey, read_report
+from quorate.doctor.survey import Foreign, MemberAnswers, Survey, read_report
 
 USAGE_S: Final = 30.0  # the limit of /v1/usage
 OPENSSL_PLACE: Final = re.compile(r" ?\(_ssl\.c:\d+\)|_ssl\.c:\d+: ")
@@ -58,7 +58,7 @@ def _bare(commands: Iterable[str]) -> list[str]:
 def _survey(settings: Settings) -> Survey:
     """Query the endpoints, then the members that they list."""
     user, _ = credentials(settings.user, settings.password, settings.prompt)  # prompts before the threads start
-    reports: dict[tuple[str, ...], Report] = {}  # by server
+    reports: dict[tuple[str, ...], MemberAnswers] = {}  # by server
     failures: dict[str, str] = {}
     refusing: set[str] = set()
 
@@ -87,7 +87,7 @@ def _survey(settings: Settings) -> Survey:
     return replace(survey, usage=_usage(settings, survey.best)) if space.needs_usage(survey.reports) else survey
 
 
-def _relayed(settings: Settings, survey: Survey) -> list[Report]:
+def _relayed(settings: Settings, survey: Survey) -> list[MemberAnswers]:
     """The reports of members that refuse the doctor, as another member gets them over its streams.
 
     A learner accepts no login, and a client URL may serve only gRPC.
@@ -97,7 +97,9 @@ def _relayed(settings: Settings, survey: Survey) -> list[Report]:
     if wanted:
         with suppress(Failure):
             answer = Rest(_only(settings, survey.best.endpoint), USAGE_S).get("/doctor", reports=True)
-            reports = (Report(each["endpoint"], each["status"], each["members"]) for each in answer.get("reports", ()))
+            reports = (
+                MemberAnswers(each["endpoint"], each["status"], each["members"]) for each in answer.get("reports", ())
+            )
             return [report for report in reports if report.id in wanted]
     return []
 
@@ -118,13 +120,13 @@ def _shell(settings: Settings, user: str | None) -> Shell:
     return Shell({name: quote(value) for name, value in given.items()}, exported, exported - {"endpoints"})
 
 
-def _usage(settings: Settings, report: Report) -> Answer | None:
+def _usage(settings: Settings, report: MemberAnswers) -> Answer | None:
     with suppress(Failure):
         return Rest(_only(settings, report.endpoint), USAGE_S).get("/usage")
     return None
 
 
-def _report(settings: Settings, endpoint: str) -> Report | Failure:
+def _report(settings: Settings, endpoint: str) -> MemberAnswers | Failure:
     """A login needs a leader. A member without a leader therefore reports to callers without a login too."""
     settings = _only(settings, endpoint)
     try:
@@ -136,7 +138,7 @@ def _report(settings: Settings, endpoint: str) -> Report | Failure:
         return failure
 
 
-def _read(rest: Rest, endpoint: str) -> Report:
+def _read(rest: Rest, endpoint: str) -> MemberAnswers:
     try:
         return read_report(rest, endpoint)
     except Foreign as error:

@@ -11,7 +11,7 @@ from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.client.methods import A, Method, Q
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group
+from quorate.ctl.commands import CommandGroup
 from quorate.ctl.failures import ERROR, Failure
 from quorate.ctl.flags import Switch, rev_and_at
 from quorate.ctl.output.printers import EndpointHash, EndpointHealth, EndpointStatus, name_of
@@ -23,7 +23,7 @@ DENIED: Final = "etcdserver: permission denied"
 CLUSTER: Final = "use all endpoints from the cluster member list"
 
 
-endpoint: Final = Group("endpoint", help="Endpoint related commands.")
+endpoint: Final = CommandGroup("endpoint", help="Endpoint related commands.")
 
 
 def endpoints_of(settings: Settings, cluster: bool) -> Sequence[str]:

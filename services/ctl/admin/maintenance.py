@@ -13,7 +13,7 @@ from quorate.client.errors import EtcdError
 from quorate.ctl import go_text
 from quorate.ctl.admin.endpoint import CLUSTER, endpoints_of
 from quorate.ctl.admin.member import find_member
-from quorate.ctl.commands import PROGRAM, Group, command, exactly, revision_of
+from quorate.ctl.commands import PROGRAM, CommandGroup, command, exactly, revision_of
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch, revision_or_time
 from quorate.ctl.output.printers import line
@@ -90,7 +90,7 @@ async def _leader(settings: Settings) -> tuple[int, str]:
     raise bad_arguments(f"no leader endpoint given at [{' '.join(endpoints)}]")
 
 
-downgrade: Final = Group("downgrade", help="Prepare the cluster for an older version.")
+downgrade: Final = CommandGroup("downgrade", help="Prepare the cluster for an older version.")
 ONE_VERSION: Final = exactly(1, "TARGET_VERSION not provided", "too many arguments")
 
 

@@ -6,7 +6,7 @@ from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.methods import Method, Q
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group, exactly
+from quorate.ctl.commands import CommandGroup, exactly
 from quorate.ctl.failures import ERROR, Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -17,7 +17,7 @@ from quorate.proto import rpc_pb2 as rpc
 ID_DIGITS: Final = 14  # so many hexadecimal digits are an id; the host name of a container has 12
 ONE_MEMBER: Final = exactly(1, "member ID is not provided")
 
-member: Final = Group("member", help="Membership related commands.")
+member: Final = CommandGroup("member", help="Membership related commands.")
 
 
 def find_member(settings: Settings, word: str, complaint: str = "{}") -> int:

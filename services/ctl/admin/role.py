@@ -5,7 +5,7 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.client.ranges import FROM_KEY, prefix_range
-from quorate.ctl.commands import Arity, Group, at_least, exactly
+from quorate.ctl.commands import Arity, CommandGroup, at_least, exactly
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.settings import Settings
@@ -15,7 +15,7 @@ from quorate.proto.auth_pb2 import Permission
 FROM_KEY_HELP = "keys that are greater than or equal to the given key using byte compare"
 
 
-role: Final = Group("role", help="Role related commands.")
+role: Final = CommandGroup("role", help="Role related commands.")
 
 
 def _one_name(command_name: str) -> Arity:

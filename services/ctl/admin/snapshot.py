@@ -13,7 +13,7 @@ import click
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import PROGRAM, Group, command, exactly
+from quorate.ctl.commands import PROGRAM, CommandGroup, command, exactly
 from quorate.ctl.failures import INTERRUPTED, Failure
 from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings
@@ -26,7 +26,7 @@ PRIVATE_MODE: Final = 0o600
 PAGE_BYTES: Final = 512  # a backup consists of whole blocks of this size, followed by its digest
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def snapshot() -> None:
     """Manage backups of a member's database."""
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
-from quorate.ctl.commands import Arity, Group, exactly
+from quorate.ctl.commands import Arity, CommandGroup, exactly
 from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import Switch, text
 from quorate.ctl.output.printers import line
@@ -15,7 +15,7 @@ from quorate.ctl.settings import Settings, prompt_password
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.auth_pb2 import UserAddOptions
 
-user: Final = Group("user", help="User related commands.")
+user: Final = CommandGroup("user", help="User related commands.")
 
 
 def _one_name(command_name: str) -> Arity:

@@ -24,7 +24,7 @@ CA_EXPIRY: Final = "43800h"  # cfssl's default
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class SigningRequest:
     """A certificate signing request in cfssl's format."""
 
     subject: Subject
@@ -114,7 +114,7 @@ class _Configuration(_Document):
 D = TypeVar("D", bound=_Document)
 
 
-def read_request(path: Path) -> Request:
+def read_request(path: Path) -> SigningRequest:
     """Read a request from a file; ValueError names the invalid field."""
     found = _document(path, _Request)
     names = [pair for group in found.names or () for pair in _attributes(group)]
@@ -129,7 +129,7 @@ def read_request(path: Path) -> Request:
         key_bits=key.size,
         path_length=authority.pathlen if authority.pathlen or authority.pathlenzero else None,
     )
-    return Request(subject, _expiry(path, authority.expiry or CA_EXPIRY))
+    return SigningRequest(subject, _expiry(path, authority.expiry or CA_EXPIRY))
 
 
 def _attributes(group: _Name) -> list[tuple[str, str]]:

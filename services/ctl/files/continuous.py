@@ -15,7 +15,7 @@ import click
 from quorate.backup import catalog
 from quorate.backup.archive import ROOT, Archive, is_history, is_segment
 from quorate.backup.catalog import Point, time_text
-from quorate.backup.encryption import Keys
+from quorate.backup.encryption import Keyring
 from quorate.backup.restore import directory
 from quorate.backup.restore.choice import FAULTS_SHOWN, Restoration, is_piece, why_not
 from quorate.backup.restore.directory import RestoreOptions
@@ -149,7 +149,7 @@ def _archive(place: str, key_file: str | None) -> Archive:
     try:
         address = address_of(place)
         check_packages(address)
-        keys = Keys(Path(key_file) if key_file else None)
+        keys = Keyring(Path(key_file) if key_file else None)
     except ValueError as error:
         raise BadArguments(str(error)) from error
     if isinstance(address, Path):

@@ -151,7 +151,7 @@ def unswap(data_dir: str, wal_dir: str) -> None:
     from quorate.consensus.log.wal import NoSpace
     from quorate.consensus.log.wal_format import DamagedLog
     from quorate.swap import undo
-    from quorate.swap.refusal import Refused
+    from quorate.swap.refusal import SwapRefused
 
     config = Config(data_dir=data_dir, wal_dir=wal_dir)
     try:
@@ -159,6 +159,6 @@ def unswap(data_dir: str, wal_dir: str) -> None:
             undo.revert(config)
     except ownership.InUse as error:
         raise click.ClickException(f"{error}: stop it first") from error
-    except (Refused, DamagedLog, DirectoryInUse, NoSpace, OSError) as error:
+    except (SwapRefused, DamagedLog, DirectoryInUse, NoSpace, OSError) as error:
         raise click.ClickException(f"cannot give {data_dir} back to etcd, because {error}") from error
     click.echo(f"{data_dir} holds the files of etcd; start etcd on it")

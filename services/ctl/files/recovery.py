@@ -76,7 +76,7 @@ def _inspect(config: Config, locks: ExitStack) -> Survivor:
 def _compare_with_backup(config: Config, survivor: Survivor) -> bool:
     """Say how the member's continuous backup compares with its data. Returns True if the backup has more."""
     from quorate.backup.note import Note
-    from quorate.storage.backup.changes import Marks, Source, Unreadable
+    from quorate.storage.backup.changes import ChangeSource, Marks, Unreadable
 
     note, name, log_index = Note.load(config.member_path), _name(survivor), survivor.position[1]
     if not note.place:
@@ -92,7 +92,7 @@ def _compare_with_backup(config: Config, survivor: Survivor) -> bool:
         return False
     index, revision, *_ = end.position
     applied = Marks(0, 0, 0)
-    with suppress(Unreadable), closing(Source(config.database_path)) as source:
+    with suppress(Unreadable), closing(ChangeSource(config.database_path)) as source:
         applied = source.marks()
     if index <= applied.applied_index:  # the rest of the log may never have been committed
         _echo(f"The continuous backup ends at revision {revision}, and has nothing that {name} lacks.")

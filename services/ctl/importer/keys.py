@@ -31,7 +31,7 @@ PAGE_BYTES: Final = 4 << 20  # after a larger page, the next request asks for fe
 FIRST_KEY: Final = b"\0"  # no key is smaller
 
 
-class Change(NamedTuple):
+class WantedKey(NamedTuple):
     """The wanted state of one key; None: deleted."""
 
     key: bytes
@@ -49,19 +49,19 @@ class Change(NamedTuple):
         return len(self.key) + len(self.value or b"") + 16
 
 
-def differences(in_source: Iterable[KeyValue], in_destination: Iterable[KeyValue]) -> list[Change]:
+def differences(in_source: Iterable[KeyValue], in_destination: Iterable[KeyValue]) -> list[WantedKey]:
     """The changes that make the destination's pairs of an interval equal to the source's, in key order."""
     had = {pair.key: pair for pair in in_destination if pair.key != progress_mark.KEY}
     changes = []
     for pair in in_source:
         there = had.pop(pair.key, None)
         if there is None or there.value != pair.value or there.lease:
-            changes.append(Change(pair.key, pair.value))
-    changes += [Change(key, None) for key in had]
+            changes.append(WantedKey(pair.key, pair.value))
+    changes += [WantedKey(key, None) for key in had]
     return sorted(changes)
 
 
-def slices(changes: Sequence[Change], operations_max: int) -> Iterator[list[Change]]:
+def slices(changes: Sequence[WantedKey], operations_max: int) -> Iterator[list[WantedKey]]:
     """Split changes to fit the transaction limits, with at least one change each."""
     return bulk.batches(changes, lambda change: change.size, operations_max, BATCH_BYTES)
 
@@ -73,7 +73,7 @@ def next_page_keys(keys: int, page_bytes: int) -> int:
     return min(keys * 2, PAGE_KEYS) if page_bytes < PAGE_BYTES // 4 else keys
 
 
-class Keys:
+class KeyCopier:
     """Copies keys from one cluster to another, starting at the destination's mark."""
 
     def __init__(self, source: Side, destination: Destination, operations_max: int) -> None:
@@ -81,7 +81,7 @@ class Keys:
         self._destination = destination
         self._operations_max = operations_max - 1  # one operation is needed for the mark
         self._page_keys = PAGE_KEYS
-        self._batch: dict[bytes, Change] = {}  # changes of whole revisions, up to `_batch_revision`
+        self._batch: dict[bytes, WantedKey] = {}  # changes of whole revisions, up to `_batch_revision`
         self._batch_bytes = 0
         self._batch_revision = 0
         self._until: int | None = None
@@ -128,7 +128,7 @@ class Keys:
         await self._write_page(differences(pairs, in_destination), len(pairs), end)
         self.left = max(page.count - len(pairs), 0)
 
-    async def _write_page(self, changes: list[Change], keys: int, end: bytes) -> None:
+    async def _write_page(self, changes: list[WantedKey], keys: int, end: bytes) -> None:
         begun = self.mark
         done = replace(begun, after=end[:-1], keys=begun.keys + keys)
         if end == FROM_KEY:
@@ -189,14 +189,14 @@ class Keys:
                 self._add(changes, revision)
         await self._flush()
 
-    def _fits(self, changes: Sequence[Change]) -> bool:
+    def _fits(self, changes: Sequence[WantedKey]) -> bool:
         return (
             len(self._batch) + len(changes) <= self._operations_max
             and self._batch_bytes + sum(change.size for change in changes) <= BATCH_BYTES
             and not any(change.key in self._batch for change in changes)
         )
 
-    def _add(self, changes: Sequence[Change], revision: int) -> None:
+    def _add(self, changes: Sequence[WantedKey], revision: int) -> None:
         self._batch |= {change.key: change for change in changes}
         self._batch_bytes += sum(change.size for change in changes)
         self._batch_revision = revision
@@ -207,7 +207,7 @@ class Keys:
             self._batch, self._batch_bytes = {}, 0
             await self._write(some, replace(self.mark, revision=self._batch_revision, part=0))
 
-    async def _apply_parts(self, changes: Sequence[Change], revision: int) -> None:
+    async def _apply_parts(self, changes: Sequence[WantedKey], revision: int) -> None:
         """Write the changes of one revision in several transactions, or the remaining ones after an interruption."""
         before = self.mark
         left = changes[before.part :]
@@ -217,11 +217,11 @@ class Keys:
             await self._write(some, replace(before, part=part))
         await self._write([], replace(before, revision=revision, part=0))
 
-    async def _write(self, changes: Sequence[Change], mark: Mark) -> None:
+    async def _write(self, changes: Sequence[WantedKey], mark: Mark) -> None:
         await self._destination.write([change.operation() for change in changes], mark)
 
 
-def _change(event: Event) -> Change:
+def _change(event: Event) -> WantedKey:
     if event.kv.key == progress_mark.KEY:
         raise Failure("the source is the destination of an import")
-    return Change(event.kv.key, None if event.type == Event.DELETE else event.kv.value)
+    return WantedKey(event.kv.key, None if event.type == Event.DELETE else event.kv.value)

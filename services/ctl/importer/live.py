@@ -22,7 +22,7 @@ from quorate.client.ranges import FROM_KEY
 from quorate.ctl.failures import Failure
 from quorate.ctl.files.backup import log_line
 from quorate.ctl.importer import progress_mark, users_and_roles
-from quorate.ctl.importer.keys import FIRST_KEY, Keys
+from quorate.ctl.importer.keys import FIRST_KEY, KeyCopier
 from quorate.ctl.importer.leases import Leases
 from quorate.ctl.importer.progress_mark import Destination, Mark, Phase, Side, anew
 from quorate.ctl.settings import Settings, prompt_password, sign_in
@@ -52,7 +52,7 @@ class Import:
         self._source = source
         self._destination = destination
         self._options = options
-        self.keys = Keys(source, destination, options.operations_max)
+        self.keys = KeyCopier(source, destination, options.operations_max)
         self.ending = asyncio.Event()  # set: writes to the source have stopped, so finish the import
 
     async def run(self) -> None:
@@ -180,19 +180,19 @@ async def run(source: Settings, destination: Settings, options: ImportOptions) -
         await Import(Side("source", reading), Destination(writing), options).run()
 
 
-async def _show_progress(keys: Keys) -> None:
+async def _show_progress(keys: KeyCopier) -> None:
     """Show the progress until cancelled: as a bar on a terminal, otherwise as a line at intervals."""
     await (_show_bar(keys) if sys.stderr.isatty() else _log_progress(keys))
 
 
-async def _log_progress(keys: Keys) -> None:
+async def _log_progress(keys: KeyCopier) -> None:
     while True:
         await asyncio.sleep(PROGRESS_LINE_S)
         mark = keys.mark
         log_line("importing", phase=mark.phase, keys=mark.keys, left=keys.left, revision=mark.revision)
 
 
-async def _show_bar(keys: Keys) -> None:
+async def _show_bar(keys: KeyCopier) -> None:
     with click.progressbar(length=1, show_pos=True, file=sys.stderr) as bar:
         while True:
             mark = keys.mark

@@ -23,7 +23,7 @@ from quorate.ctl.output.visible import cell, sentence
 from quorate.ctl.rest_calls import check_format
 from quorate.ctl.settings import LISTING_S, Settings
 from quorate.keyfiles import changes, outcome, reading
-from quorate.keyfiles.changes import Keys, Newer, Outdated, Overtaken, Plan
+from quorate.keyfiles.changes import KeyStore, Newer, Outdated, Overtaken, Plan
 from quorate.keyfiles.documents import BadFile
 from quorate.keyfiles.reading import CannotPrune, KeyFile
 from quorate.node import text_files
@@ -105,7 +105,7 @@ def _read(name: str) -> KeyFile:
     return reading.read(text, Path(name).suffix.lower())
 
 
-async def _write(keys: Keys, plan: Plan, has_user: bool) -> None:
+async def _write(keys: KeyStore, plan: Plan, has_user: bool) -> None:
     """Write all changes. A Failure says how far the import came."""
     batches = list(changes.batches(plan.changes, keys.writes_max))
     await changes.dry_run(keys, batches, has_user)

@@ -54,7 +54,7 @@ async def below(connection: Connection, prefix: bytes, revision: int) -> AsyncIt
 
 
 class ConnectedKeys:
-    """The store behind a connection, for an import (`keyfiles.changes.Keys`)."""
+    """The store behind a connection, for an import (`keyfiles.changes.KeyStore`)."""
 
     progress = staticmethod(progress_bar)
 

@@ -10,7 +10,7 @@ from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError, LeaseExpiredError
 from quorate.client.lease import renew
 from quorate.ctl import go_text
-from quorate.ctl.commands import Group, exactly
+from quorate.ctl.commands import CommandGroup, exactly
 from quorate.ctl.failures import BAD_CONNECTION, Failure, bad_arguments
 from quorate.ctl.flags import Switch
 from quorate.ctl.output.printers import Printer, line
@@ -20,7 +20,7 @@ from quorate.proto import rpc_pb2 as rpc
 RETRY_S: Final = 0.5
 
 
-lease: Final = Group("lease", help="Lease related commands.")
+lease: Final = CommandGroup("lease", help="Lease related commands.")
 
 
 def parse_lease_id(text: str) -> int:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from quorate.backup import relatives
 from quorate.backup.archive import Archive, BadFile
-from quorate.backup.catalog import History, Point, time_text
+from quorate.backup.catalog import HistoryCatalog, Point, time_text
 from quorate.backup.relatives import Relative
 from quorate.backup.restore import directory
 from quorate.backup.restore.choice import POINT_FLAGS, Restoration, Unreachable
@@ -127,7 +127,9 @@ def choose(archive: Archive, config: Config, piece: str) -> Restoration:
         return Restoration(archive, Point(), piece=piece)
     time, given = roster.restore_point(config.restore_at)
     point = Point(time_ms=times.last_ms(time, datetime.now(UTC)))
-    having = [each.name for each in _related(archive, config) if History(archive, each.name, {}).segment_for(point)]
+    having = [
+        each.name for each in _related(archive, config) if HistoryCatalog(archive, each.name, {}).segment_for(point)
+    ]
     newest = piece.partition("/")[0]
     if newest not in having and len(having) > 1:
         assert point.time_ms is not None

@@ -195,7 +195,7 @@ def prepare_run_directory(config: Config) -> tuple[Config, int]:
                 raise
             config = replace(config, run_dir=str(config.run_path.with_name(run_name(os.urandom(6).hex()))))
             lock = _lock_run_directory(config.run_path)
-    except run_directory.Locked:
+    except run_directory.DirectoryLocked:
         raise OperatorError(f"another node is running with {config.data_dir} (--data-dir)") from None
     os.set_inheritable(lock, True)
     run_directory.link_from(Path(config.data_dir), config.run_path)

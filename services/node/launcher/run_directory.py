@@ -29,17 +29,17 @@ _OURS: Final = re.compile(
 )
 
 
-class Locked(Exception):
+class DirectoryLocked(Exception):
     """Another process owns the directory."""
 
 
 def acquire(path: Path, check: Callable[[os.stat_result], None], on_wait: Callable[[], None] | None = None) -> int:
     """Create the directory if necessary and lock it. Closing the returned descriptor releases it.
 
-    `check` gets the directory's status before anything in it is changed, and may raise. Locked if another process owns
-    it, unless `on_wait` is given, which is called once before waiting for the lock. OSError if the directory cannot be
-    used. A link made by another user is not followed: in a directory that all users can write, it could point to any
-    file of ours.
+    `check` gets the directory's status before anything in it is changed, and may raise. DirectoryLocked if another
+    process owns it, unless `on_wait` is given, which is called once before waiting for the lock. OSError if the
+    directory cannot be used. A link made by another user is not followed: in a directory that all users can write, it
+    could point to any file of ours.
     """
     while True:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -83,7 +83,7 @@ def remove_abandoned(path: Path) -> None:
             raise PermissionError(path)
 
     if is_derived(path) and path.is_dir():
-        with contextlib.suppress(OSError, Locked):
+        with contextlib.suppress(OSError, DirectoryLocked):
             release(path, acquire(path, check))
 
 
@@ -147,7 +147,7 @@ def _lock(lock: int, on_wait: Callable[[], None] | None) -> None:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         if on_wait is None:
-            raise Locked from None
+            raise DirectoryLocked from None
         on_wait()
         fcntl.flock(lock, fcntl.LOCK_EX)
 

@@ -50,7 +50,7 @@ class Command(click.Command):
         return {name: one for one in self.get_params(ctx) if isinstance(one, click.Option) for name in one.opts}
 
 
-class Group(Command, click.Group):
+class CobraGroup(Command, click.Group):
     """A group of commands. Those that etcd's program lacks (`own`) never make a prefix of its commands ambiguous."""
 
     command_class = Command

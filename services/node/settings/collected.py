@@ -25,7 +25,7 @@ class Note:
 
 
 @dataclass
-class Settings:
+class CollectedSettings:
     """The collected values, and the notes to log about them."""
 
     values: dict[str, Any] = field(default_factory=dict)

@@ -19,7 +19,7 @@ import yaml
 
 from quorate.node import text_files
 from quorate.node.settings import flags, go_values
-from quorate.node.settings.collected import Settings
+from quorate.node.settings.collected import CollectedSettings
 from quorate.node.settings.config import DURATION, URLS, WORDS
 from quorate.node.settings.flags import FLAGS
 from quorate.node.settings.spelling import meant
@@ -92,9 +92,9 @@ _SECTIONS: Final[dict[str, dict[tuple[str, ...], str]]] = {  # section -> key in
 }
 
 
-def read(path: Path) -> Settings:
+def read(path: Path) -> CollectedSettings:
     """Read the settings of a file, with a note for each key that has no effect. Invalid names the key and the fix."""
-    settings = Settings()
+    settings = CollectedSettings()
     given = {key.lower(): value for key, value in _document(path).items() if value is not None}
     given = {key: value for key, value in given.items() if not (flags.kind_of(key) == URLS and value in ("", []))}
     readers = {key: partial(_value, value, settings) for key, value in given.items() if key not in _SECTIONS}
@@ -160,7 +160,7 @@ def _hint(text: str) -> str:
     return ""
 
 
-def _add_section(section: str, content: object, settings: Settings) -> list[str]:
+def _add_section(section: str, content: object, settings: CollectedSettings) -> list[str]:
     """Read the keys of a section; returns the unknown ones."""
     if not isinstance(content, dict):
         raise Invalid(f"invalid {section}: it has to be a map of settings")
@@ -185,7 +185,7 @@ def _leaves(
             yield place, value
 
 
-def _value(value: Any, settings: Settings, name: str) -> Any:
+def _value(value: Any, settings: CollectedSettings, name: str) -> Any:
     """Convert a value of the file to the type of its setting."""
     kind = flags.kind_of(name)
     if isinstance(value, list) and kind == WORDS:
@@ -219,7 +219,7 @@ def _word(name: str, value: Any) -> str:
     return value or ""
 
 
-def _milliseconds(name: str, text: str, settings: Settings) -> int:
+def _milliseconds(name: str, text: str, settings: CollectedSettings) -> int:
     try:
         nanoseconds = go_values.read_whole(text)
     except ValueError:

@@ -17,7 +17,7 @@ from typing import Final
 
 from quorate.node.places import RUN_DIR_VARIABLE
 from quorate.node.settings import flags, old_names
-from quorate.node.settings.collected import Settings
+from quorate.node.settings.collected import CollectedSettings
 from quorate.node.settings.config import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL, Quorate
 from quorate.node.settings.flags import FLAGS, CommandLine
 from quorate.node.settings.spelling import without_quotes
@@ -53,7 +53,7 @@ class Conflict(Exception):
         self.variable = variable
 
 
-def gather(line: CommandLine, environment: Mapping[str, str]) -> Settings:
+def gather(line: CommandLine, environment: Mapping[str, str]) -> CollectedSettings:
     """Collect the settings of a node from its command line and environment.
 
     Raises Invalid or Conflict with etcd's texts.
@@ -84,7 +84,7 @@ def without_passwords(environment: Mapping[str, str]) -> dict[str, str]:
     return {variable: text for variable, text in environment.items() if flags.shown(_flag_of(variable), text) == text}
 
 
-def _add_beside_file(settings: Settings, path: str, line: CommandLine, environment: Mapping[str, str]) -> None:
+def _add_beside_file(settings: CollectedSettings, path: str, line: CommandLine, environment: Mapping[str, str]) -> None:
     """Add Quorate's own flags and variables to the settings of a file, and name all others in a warning.
 
     Raises Invalid if the file has another value for one of them.
@@ -111,7 +111,7 @@ def _add_beside_file(settings: Settings, path: str, line: CommandLine, environme
         settings.note("warn", "ignored beside the configuration file; write them into it", settings=ignored, path=path)
 
 
-def _only(names: Container[str], line: CommandLine, environment: Mapping[str, str]) -> Settings:
+def _only(names: Container[str], line: CommandLine, environment: Mapping[str, str]) -> CollectedSettings:
     """The settings that these flags and their variables give."""
     return _from_flags(
         CommandLine({name: text for name, text in line.values.items() if name in names}),
@@ -130,8 +130,8 @@ def _flag_of(variable: str) -> str:
     return right.removeprefix(ENVIRONMENT_PREFIX).lower().replace("_", "-") if is_ours else ""
 
 
-def _from_flags(line: CommandLine, environment: Mapping[str, str]) -> Settings:
-    settings = Settings()
+def _from_flags(line: CommandLine, environment: Mapping[str, str]) -> CollectedSettings:
+    settings = CollectedSettings()
     texts = dict(line.values)
     _add_environment(texts, environment, settings)
     settings.add_all(texts, {name: partial(flags.read_text, text=text) for name, text in texts.items()})
@@ -140,7 +140,7 @@ def _from_flags(line: CommandLine, environment: Mapping[str, str]) -> Settings:
     return settings
 
 
-def _add_environment(texts: dict[str, str], environment: Mapping[str, str], settings: Settings) -> None:
+def _add_environment(texts: dict[str, str], environment: Mapping[str, str], settings: CollectedSettings) -> None:
     """Add the variables to the texts of the flags; Conflict if the command line sets the same one."""
     names = {_variable_of(name): name for name in (*FLAGS, *flags.OWN_FLAGS, *old_names.ALL)}
     used = set()
@@ -192,7 +192,7 @@ def _right_name(variable: str) -> str:
     return right if is_setting and variable not in (right, RUN_DIR_VARIABLE) else ""
 
 
-def _as_meant(variable: str, value: str, settings: Settings) -> str:
+def _as_meant(variable: str, value: str, settings: CollectedSettings) -> str:
     """Strip quotes (from `docker --env-file`) and Windows line ends, which files of variables leave in values."""
     meant = without_quotes(value.removesuffix("\r"))
     if meant != value:
@@ -202,14 +202,14 @@ def _as_meant(variable: str, value: str, settings: Settings) -> str:
     return meant
 
 
-def _write_members_alike(settings: Settings) -> None:
+def _write_members_alike(settings: CollectedSettings) -> None:
     """Normalize each URL of initial-cluster: the ids of the cluster and its members are computed from them."""
     with contextlib.suppress(ValueError):  # reported by the validation
         if text := settings.values.get("initial_cluster"):
             settings.values["initial_cluster"] = flags.members_text(flags.read_members(text))
 
 
-def _drop_covered(settings: Settings) -> None:
+def _drop_covered(settings: CollectedSettings) -> None:
     """Drop a listen URL if another one listens on the same port of all addresses."""
     for attribute in ("listen_client_urls", "listen_peer_urls", "listen_client_http_urls", "listen_metrics_urls"):
         urls = settings.values.get(attribute, [])
@@ -224,14 +224,14 @@ def _scheme(url: str) -> str:
     return url.partition(":")[0]
 
 
-def _raise_peer_timeouts(settings: Settings) -> None:
+def _raise_peer_timeouts(settings: CollectedSettings) -> None:
     for attribute in ("raft_read_timeout", "raft_write_timeout"):
         if settings.values.get(attribute, PEER_TIMEOUT_MS_MIN) < PEER_TIMEOUT_MS_MIN:
             settings.values[attribute] = PEER_TIMEOUT_MS_MIN
             settings.note("info", f"{attribute.replace('_', '-')} increased to minimum value: 5s")
 
 
-def _advertise_default_host(settings: Settings) -> None:
+def _advertise_default_host(settings: CollectedSettings) -> None:
     """Advertise the default route's address if the member listens on all addresses and sets no URL to advertise."""
     pairs = [
         ("listen_peer_urls", "initial_advertise_peer_urls", DEFAULT_PEER_URL),

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.node.settings import flags
 from quorate.node.settings.config import CIPHER_SUITES, Config
-from quorate.node.tls.contexts import Locked, load_pair, trust
+from quorate.node.tls.contexts import PassphraseNeeded, load_pair, trust
 from quorate.node.tls.failures import explain
 from quorate.node.tls.policy import TlsFiles, client_side, peer_side
 
@@ -68,7 +68,7 @@ def _check_pair(cert_file: str, key_file: str, prefix: str) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     try:
         load_pair(context, cert_file, key_file)
-    except Locked:
+    except PassphraseNeeded:
         raise ValueError(f"{key_file} (--{prefix}key-file) is locked with a passphrase; take that off it") from None
     except OSError as error:
         shown = f"{cert_file} (--{prefix}cert-file)"

@@ -42,17 +42,17 @@ MakeContext = Callable[[Sequence[bytes]], ssl.SSLContext]
 """A context that trusts the authorities of its files, or in their place the certificates given, in DER."""
 
 
-class Locked(ValueError):
+class PassphraseNeeded(ValueError):
     """A private key is encrypted, and there is no way to enter a passphrase."""
 
 
 def no_passphrase() -> str:
     """Passphrase callback that raises; OpenSSL would prompt on the terminal."""
-    raise Locked("the private key is locked with a passphrase")
+    raise PassphraseNeeded("the private key is locked with a passphrase")
 
 
 def load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
-    """Load a certificate and its key from files of any encoding; OSError, ssl.SSLError or Locked if that fails."""
+    """Load a certificate and its key from files of any encoding. Raises OSError, ssl.SSLError or PassphraseNeeded."""
     with pem.readable(certificate) as certificate_path, pem.readable(key) as key_path:
         context.load_cert_chain(certificate_path, key_path, no_passphrase)
 

@@ -38,7 +38,7 @@ class Interval:
 
 
 @dataclass(slots=True, eq=False)
-class Entry:
+class CacheEntry:
     """The answer to one question; None until it has arrived."""
 
     interval: Interval
@@ -50,7 +50,7 @@ class Cache:
     """Answers by question. `now_s` is any clock that never goes back."""
 
     def __init__(self) -> None:
-        self._kept: dict[Hashable, Entry] = {}  # the oldest first
+        self._kept: dict[Hashable, CacheEntry] = {}  # the oldest first
         self._bytes = 0
         self.hits = 0
         self.misses = 0
@@ -68,7 +68,7 @@ class Cache:
             self.hits += 1
         return answer
 
-    def begin(self, cache_key: Hashable, interval: Interval, now_s: float) -> Entry:
+    def begin(self, cache_key: Hashable, interval: Interval, now_s: float) -> CacheEntry:
         """Register a question before it is sent. Pass the result to `finish`."""
         self._remove(cache_key)
         while self._kept:
@@ -76,10 +76,10 @@ class Cache:
             if now_s < kept.until_s and len(self._kept) < ANSWERS_MAX:
                 break
             self._remove(oldest)
-        begun = self._kept[cache_key] = Entry(interval, now_s + AGE_S)
+        begun = self._kept[cache_key] = CacheEntry(interval, now_s + AGE_S)
         return begun
 
-    def finish(self, cache_key: Hashable, begun: Entry, answer: bytes) -> None:
+    def finish(self, cache_key: Hashable, begun: CacheEntry, answer: bytes) -> None:
         """Keep the answer, unless a write has removed the question meanwhile."""
         if self._kept.get(cache_key) is not begun:
             return

@@ -44,12 +44,12 @@ class _ForEveryPath(Mapping[str, T]):
         return len(METHODS)
 
 
-class Calls:
+class ProxyCalls:
     """Implements `Dispatcher` for the port and `protocols.Calls` for the gateway. An unknown method is a stream."""
 
     def __init__(self, exchange: Exchange) -> None:
         self._exchange = exchange
-        self._lasting: set[Stream] = set()
+        self._lasting: set[ProxiedStream] = set()
         self.has_joined = True
         self.routes = {
             path: Route(partial(self._start, path))
@@ -88,8 +88,8 @@ class Calls:
         respond: Callable[[bytes], None],
         done: StreamDone,
         deadline_s: float | None = None,
-    ) -> Stream:
-        stream = Stream(partial(self._exchange.stream, method, _forwarded(metadata)), respond, done)
+    ) -> ProxiedStream:
+        stream = ProxiedStream(partial(self._exchange.stream, method, _forwarded(metadata)), respond, done)
         if deadline_s is not None:
             stream.limit(deadline_s)
         if method not in DOWNLOADS:
@@ -105,7 +105,7 @@ class Calls:
     ) -> CallStream:
         stream = route.open(context, responses, done)
         if expires_at is not None:
-            cast(Stream, stream).limit(expires_at - asyncio.get_running_loop().time())
+            cast(ProxiedStream, stream).limit(expires_at - asyncio.get_running_loop().time())
         return stream
 
     def unknown(self, method: str) -> EtcdError:
@@ -120,11 +120,11 @@ class Calls:
         left_s = None if expires_at is None else expires_at - asyncio.get_running_loop().time()
         return self.unary(path, body, context.metadata, done, left_s)
 
-    def _open(self, path: str, context: Context, responses: Responses, done: StreamDone) -> Stream:
+    def _open(self, path: str, context: Context, responses: Responses, done: StreamDone) -> ProxiedStream:
         return self.stream(path, context.metadata, responses.send, done)
 
 
-class Stream:
+class ProxiedStream:
     """One stream of a client; implements `CallStream`."""
 
     def __init__(

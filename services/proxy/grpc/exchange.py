@@ -14,7 +14,7 @@ from typing import Final
 from quorate.client import methods
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.grpc.cache import Cache, Interval, written_by
-from quorate.proxy.grpc.metrics import Metrics
+from quorate.proxy.grpc.metrics import ProxyMetrics
 from quorate.proxy.grpc.namespace import Rewriter
 from quorate.proxy.grpc.upstream import READS, Headers, Upstream
 from quorate.proxy.grpc.watches import Watches
@@ -38,7 +38,7 @@ class Exchange:
         self._newest = 0  # revision of the serializable reads
         self._cache = Cache()
         self._watches = Watches(upstream)
-        self.metrics = Metrics(self._cache, self._watches)
+        self.metrics = ProxyMetrics(self._cache, self._watches)
 
     async def unary(self, path: str, request: bytes, headers: Headers, timeout_s: float | None) -> bytes:
         """The answer to a unary call."""

@@ -16,7 +16,7 @@ from quorate.proxy.grpc.watches import Watches
 from quorate.wire.errors import CallFailed, Code
 
 
-class Metrics(Collector):
+class ProxyMetrics(Collector):
     """The counters of calls. The other metrics are read from the cache and the watches at each scrape."""
 
     def __init__(self, cache: Cache, watches: Watches) -> None:

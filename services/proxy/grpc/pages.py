@@ -15,7 +15,7 @@ from quorate.client.methods import RANGE
 from quorate.client.tls import RenewedContext
 from quorate.node.check import open_directly
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.grpc.metrics import Metrics
+from quorate.proxy.grpc.metrics import ProxyMetrics
 from quorate.proxy.grpc.upstream import Upstream
 from quorate.wire.errors import CallFailed, Code
 
@@ -23,7 +23,7 @@ METRICS_S: Final = 10.0  # as long as Prometheus waits
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def application(upstream: Upstream, metrics: Metrics, context: RenewedContext) -> FastAPI:
+def application(upstream: Upstream, metrics: ProxyMetrics, context: RenewedContext) -> FastAPI:
     """The web application; `context` is used for endpoints with TLS."""
     pages = FastAPI(openapi_url=None)
 

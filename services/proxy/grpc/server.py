@@ -12,7 +12,7 @@ from typing import Final
 
 from quorate.api.http.front import Front
 from quorate.api.http.gateway.application import Gateway
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.port.grpc import GrpcServer
 from quorate.api.port.listener import HttpServer, Listener, ListenSocket, open_sockets
 from quorate.api.port.tls import TlsPort
@@ -22,11 +22,11 @@ from quorate.client.tls import RenewedContext
 from quorate.node import logs
 from quorate.node.process import init_system, lifecycle
 from quorate.node.settings import flags
-from quorate.node.srv import Target
+from quorate.node.srv import SrvRecord
 from quorate.node.tls import certificates
 from quorate.node.tls.policy import TlsFiles
 from quorate.proxy import endpoints
-from quorate.proxy.grpc.calls import Calls
+from quorate.proxy.grpc.calls import ProxyCalls
 from quorate.proxy.grpc.exchange import Exchange, Local
 from quorate.proxy.grpc.namespace import rewriters
 from quorate.proxy.grpc.pages import application
@@ -52,7 +52,7 @@ class GrpcProxy:
     dial_tls: NamelessFiles | None
     listen_tls: TlsFiles | None
     sync_s: float
-    limits: Limits
+    limits: ConnectionLimits
     data_dir: Path
     discovery_srv: str = ""
     discovery_srv_name: str = ""
@@ -117,12 +117,12 @@ def _listener(proxy: GrpcProxy, upstream: Upstream) -> Listener:
         from quorate.api.metrics import profiles
 
         pages.include_router(profiles.router())
-    calls = Calls(exchange)
+    calls = ProxyCalls(exchange)
     gateway = Gateway(calls, proxy.limits.message_bytes_max)
     return Listener(GrpcServer(calls, proxy.limits), HttpServer(Front(gateway, pages)), HttpServer(Front(None, pages)))
 
 
-def _bind(target: Target) -> list[socket.socket]:
+def _bind(target: SrvRecord) -> list[socket.socket]:
     address = f"[{target.host}]:{target.port}" if ":" in target.host else f"{target.host}:{target.port}"
     try:
         return open_sockets(f"http://{address}")

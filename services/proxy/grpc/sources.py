@@ -19,7 +19,7 @@ ENDED: Final = "the member ended the watch stream"
 Opened = asyncio.Future[rpc.WatchResponse]
 
 
-class Source:
+class FeedSource:
     """The feeds on one stream."""
 
     def __init__(

@@ -24,7 +24,7 @@ from quorate.api.calls import faults
 from quorate.client.methods import RANGE
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.grpc.feeds import Feed, Watcher
-from quorate.proxy.grpc.sources import INVALID_WATCH_ID, Source
+from quorate.proxy.grpc.sources import INVALID_WATCH_ID, FeedSource
 from quorate.proxy.grpc.upstream import Headers, Upstream
 from quorate.wire.errors import DUPLICATE_WATCH_ID, CallFailed, Code
 
@@ -40,7 +40,7 @@ class Watches:
 
     def __init__(self, upstream: Upstream) -> None:
         self.upstream = upstream
-        self._shared: dict[Headers, Source] = {}
+        self._shared: dict[Headers, FeedSource] = {}
         self._events_merged = 0  # on sources that are over
 
     async def stream(self, requests: AsyncIterator[bytes], caller: Headers) -> AsyncGenerator[bytes, None]:
@@ -56,12 +56,12 @@ class Watches:
             reading.cancel()
             stream.close()
 
-    def shared(self, caller: Headers) -> Source:
+    def shared(self, caller: Headers) -> FeedSource:
         """The source for all clients with this metadata."""
         for over in [key for key, source in self._shared.items() if source.is_over]:
             self._events_merged += self._shared.pop(over).events_merged
         if caller not in self._shared:
-            self._shared[caller] = Source(self.upstream, caller)
+            self._shared[caller] = FeedSource(self.upstream, caller)
         return self._shared[caller]
 
     @property
@@ -81,7 +81,7 @@ class Subscription:
 
     watcher: Watcher
     feed: Feed
-    source: Source
+    source: FeedSource
 
 
 class WatchStream:
@@ -90,11 +90,11 @@ class WatchStream:
     def __init__(self, watches: Watches, caller: Headers) -> None:
         self._watches = watches
         self._caller = caller
-        self._own: Source | None = None
+        self._own: FeedSource | None = None
         self._subscriptions: dict[int, Subscription] = {}
         self._next_id = 0
         self._header = rpc.ResponseHeader()  # of the latest answer
-        self._awaited: set[Source] = set()  # sources that have not reported their revision yet
+        self._awaited: set[FeedSource] = set()  # sources that have not reported their revision yet
         self._least: rpc.WatchResponse | None = None  # the lowest revision that the others have reached
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
@@ -156,7 +156,7 @@ class WatchStream:
         if self._waiting_bytes > WAITING_BYTES_MAX:
             self.end(CallFailed.of(Code.UNAVAILABLE, TOO_SLOW))
 
-    def reached(self, source: Source, response: rpc.WatchResponse) -> None:
+    def reached(self, source: FeedSource, response: rpc.WatchResponse) -> None:
         """Answer a progress request once all sources have reported their revision."""
         if source not in self._awaited:
             return
@@ -209,7 +209,7 @@ class WatchStream:
         subscription.feed.join(subscription.watcher)
         self._follow(subscription.source)
 
-    async def _open(self, source: Source, form: bytes, watcher: Watcher, start: int) -> None:
+    async def _open(self, source: FeedSource, form: bytes, watcher: Watcher, start: int) -> None:
         """Create a watcher at a member."""
         feed, opened = source.open(form, watcher, start)
         self._subscriptions[watcher.watch_id] = Subscription(watcher, feed, source)
@@ -236,7 +236,7 @@ class WatchStream:
         for source in self._awaited:
             source.request_progress()
 
-    def _follow(self, source: Source) -> None:
+    def _follow(self, source: FeedSource) -> None:
         """Include a new watcher in a pending progress request."""
         if self._awaited and source not in self._awaited:
             self._awaited.add(source)
@@ -257,7 +257,7 @@ class WatchStream:
         self._next_id += 1
         return self._next_id - 1
 
-    def _own_source(self) -> Source:
+    def _own_source(self) -> FeedSource:
         if self._own is None or self._own.is_over:
-            self._own = Source(self._watches.upstream, self._caller, self._writable.wait)
+            self._own = FeedSource(self._watches.upstream, self._caller, self._writable.wait)
         return self._own

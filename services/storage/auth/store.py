@@ -31,7 +31,7 @@ WRITE: Final = auth_pb2.Permission.WRITE
 READWRITE: Final = auth_pb2.Permission.READWRITE
 
 
-class Change(NamedTuple):
+class RowChange(NamedTuple):
     """One row to be written together with its command. `value` None deletes the row."""
 
     table: str  # "user", "role", "token" or "state"
@@ -61,7 +61,7 @@ class AuthStore:
         self.enabled = False
         self.revision = FIRST_REVISION
         self.epoch = 0  # raised by everything that invalidates cached permissions; local to this process
-        self.changes: list[Change] = []
+        self.changes: list[RowChange] = []
         self._token_ttl_ms = token_ttl_ms
         self._users: dict[str, auth_pb2.User] = {}
         self._roles: dict[str, auth_pb2.Role] = {}
@@ -212,7 +212,7 @@ class AuthStore:
         token = f"{grant.letters}.{index}"
         self._tokens[token] = grant.name
         self._deadlines[token] = now_ms + self._token_ttl_ms
-        self.changes.append(Change("token", token, grant.name.encode()))
+        self.changes.append(RowChange("token", token, grant.name.encode()))
         return rpc_pb2.AuthenticateResponse(token=token)
 
     def forget_expired_tokens(self, now_ms: int) -> None:
@@ -220,7 +220,7 @@ class AuthStore:
         for token in [token for token, deadline in self._deadlines.items() if deadline <= now_ms]:
             self._forget_token(token)
 
-    def load(self, rows: Iterable[Change], now_ms: int) -> None:
+    def load(self, rows: Iterable[RowChange], now_ms: int) -> None:
         """Restore the rows that `changes` handed out. The time to live of every token starts anew."""
         for table, name, value in rows:
             assert value is not None
@@ -272,7 +272,7 @@ class AuthStore:
             raise CallFailed(errors.INVALID_AUTH_MGMT)
         self._user(name)
         del self._users[name]
-        self.changes.append(Change("user", name, None))
+        self.changes.append(RowChange("user", name, None))
         self._forget_tokens_of(name)
         self._raise_revision()
         return rpc_pb2.AuthUserDeleteResponse()
@@ -321,11 +321,11 @@ class AuthStore:
             raise CallFailed(errors.INVALID_AUTH_MGMT)
         self._role(name)
         del self._roles[name]
-        self.changes.append(Change("role", name, None))
+        self.changes.append(RowChange("role", name, None))
         for user in self._users.values():
             if name in user.roles:
                 user.roles.remove(name)
-                self.changes.append(Change("user", user.name.decode(), user.SerializeToString()))
+                self.changes.append(RowChange("user", user.name.decode(), user.SerializeToString()))
         self._raise_revision()
         return rpc_pb2.AuthRoleDeleteResponse()
 
@@ -386,13 +386,13 @@ class AuthStore:
     def _save_user(self, user: auth_pb2.User) -> None:
         name = user.name.decode()
         self._users[name] = user
-        self.changes.append(Change("user", name, user.SerializeToString()))
+        self.changes.append(RowChange("user", name, user.SerializeToString()))
         self._raise_revision()
 
     def _save_role(self, role: auth_pb2.Role) -> None:
         name = role.name.decode()
         self._roles[name] = role
-        self.changes.append(Change("role", name, role.SerializeToString()))
+        self.changes.append(RowChange("role", name, role.SerializeToString()))
         self._raise_revision()
 
     def _raise_revision(self) -> None:
@@ -403,7 +403,7 @@ class AuthStore:
     def _save_state(self) -> None:
         self.epoch += 1
         state = rpc_pb2.AuthStatusResponse(enabled=self.enabled, authRevision=self.revision)
-        self.changes.append(Change("state", "", state.SerializeToString()))
+        self.changes.append(RowChange("state", "", state.SerializeToString()))
 
     def _forget_tokens_of(self, name: str) -> None:
         for token in [token for token, owner in self._tokens.items() if owner == name]:
@@ -412,7 +412,7 @@ class AuthStore:
     def _forget_token(self, token: str) -> None:
         del self._tokens[token]
         self._deadlines.pop(token, None)
-        self.changes.append(Change("token", token, None))
+        self.changes.append(RowChange("token", token, None))
 
 
 def _decoded(hashed: str) -> bytes:

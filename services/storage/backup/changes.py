@@ -105,7 +105,7 @@ class _Sums(NamedTuple):
     v2: object = None
 
 
-class Source:
+class ChangeSource:
     """The database of a running member, for one thread. The file may be replaced at any time."""
 
     def __init__(self, path: Path) -> None:

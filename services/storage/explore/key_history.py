@@ -29,7 +29,7 @@ SELECT h.id, h.prev, h.crc, h.key, h.kv FROM walk AS w CROSS JOIN history AS h O
 _CHANGES: Final = "SELECT count(*) FROM history WHERE id >= ? AND id < ?"
 
 
-class KeyHistory:
+class KeyHistoryRead:
     """One request. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
 
     def __init__(self, store: Store, request: explore.History) -> None:
@@ -79,4 +79,4 @@ def fill(version: explore.Version, record: int, blob: bytes, with_value: bool) -
 def answer(store: Store, readable: IntervalSet, request: explore.History) -> Deferred:
     """The history of a key. Only for keys that the caller may read."""
     View.of(readable, request.key, request.key + b"\0")
-    return Deferred(KeyHistory(store, request))
+    return Deferred(KeyHistoryRead(store, request))

@@ -106,7 +106,7 @@ def end_position(keys: SortedList[bytes], end: bytes | None) -> int:
     return len(keys) if end is None else int(keys.bisect_left(end))
 
 
-class Keys:
+class LiveKeys:
     """The keys that were alive at a revision, in order."""
 
     def __init__(self, store: Store, revision: int) -> None:
@@ -164,7 +164,7 @@ def past_answer(store: Store, readable: IntervalSet, request: explore.PastTree) 
     if _is_too_old(store, revision):
         found.interrupted = True
         return found.SerializeToString()
-    keys = Keys(store, revision)
+    keys = LiveKeys(store, revision)
     budget = Budget(tree.limit, CHILDREN_MAX)
     for first, end in view.parts:
         found.total += keys.count(first, end)
@@ -182,7 +182,7 @@ def _is_too_old(store: Store, revision: int) -> bool:
     return bool(store.database.connection.execute(beyond, (revision + 1 << MAIN_SHIFT, CHANGES_MAX)).fetchall())
 
 
-def _walk_past(keys: Keys, part: Interval, tree: explore.Tree, found: explore.Answer, budget: Budget) -> None:
+def _walk_past(keys: LiveKeys, part: Interval, tree: explore.Tree, found: explore.Answer, budget: Budget) -> None:
     """Add the children of a part."""
     begin, end = part
     while (nearest := keys.first(begin, end)) is not None:

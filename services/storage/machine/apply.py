@@ -28,8 +28,7 @@ from quorate.wire.errors import CallFailed
 from quorate.wire.identity import TokenGrant
 from quorate.wire.messages import RESULT, STORAGE_WORKER, Chunk, Op, commands_of, split_stamp
 from quorate.wire.requests import LEASE_COST_BYTES, plain_put_end, put_cost, txn_cost
-from quorate.wire.v2 import Method, V2Error
-from quorate.wire.v2 import Request as V2Request
+from quorate.wire.v2 import Method, V2Error, V2Request
 from quorate.wire.versions import CLUSTER_VERSION_OF_LEVEL_0
 
 AUTH_COMMANDS: Final = frozenset(audit.AUTH_LINES)

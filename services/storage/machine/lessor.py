@@ -41,7 +41,7 @@ CHECKPOINT_S: Final = 300  # etcd's interval; shorter leases end or are renewed 
 CHECKPOINT_TTL_MAX: Final = (1 << 32) - 1  # the most a checkpoint can hold; longer leases restart their time
 
 
-class Lease:
+class StoredLease:
     """One lease. `renewed_index` is replicated state, `deadline` is local to this member."""
 
     __slots__ = ("deadline", "granted_ttl", "keys", "lease_id", "remaining_ttl", "renewed_index")
@@ -65,7 +65,7 @@ class Lessor:
     """All leases of the store. `dirty_leases`, `dirty_keys` and the renewals collect the changes to be written."""
 
     def __init__(self, ttl_min: int) -> None:
-        self.leases: dict[int, Lease] = {}
+        self.leases: dict[int, StoredLease] = {}
         self.lease_of: dict[bytes, int] = {}  # lease of each attached key
         self.dirty_leases: set[int] = set()
         self.dirty_keys: set[bytes] = set()
@@ -88,7 +88,7 @@ class Lessor:
     ) -> None:
         """Restore stored rows: (lease id, granted TTL, remaining TTL), records of renewals, (key, lease id)."""
         for lease_id, granted_ttl, remaining_ttl in leases:
-            self.leases[lease_id] = Lease(lease_id, granted_ttl, 0, remaining_ttl, now + remaining_ttl)
+            self.leases[lease_id] = StoredLease(lease_id, granted_ttl, 0, remaining_ttl, now + remaining_ttl)
         for record in renewed:
             self._load_renewals(record)
         for key, lease_id in attachments:
@@ -111,7 +111,7 @@ class Lessor:
 
     # --- commands ----------------------------------------------------------------------------------------------------
 
-    def grant(self, lease_id: int, ttl: int, now: float, index: int) -> Lease:
+    def grant(self, lease_id: int, ttl: int, now: float, index: int) -> StoredLease:
         """Create a lease. A TTL below the minimum is raised to the minimum."""
         if ttl > TTL_MAX:
             raise CallFailed(errors.LEASE_TTL_TOO_LARGE)
@@ -120,7 +120,7 @@ class Lessor:
         if lease_id in self.leases:
             raise CallFailed(errors.LEASE_EXIST)
         ttl = max(ttl, self._ttl_min)
-        lease = self.leases[lease_id] = Lease(lease_id, ttl, index, ttl, now + ttl)
+        lease = self.leases[lease_id] = StoredLease(lease_id, ttl, index, ttl, now + ttl)
         self._note_deadline(lease)
         self.dirty_leases.add(lease_id)
         self._renewed += (RENEWED.pack(index, 1), lease_id.to_bytes(8, "little", signed=True))
@@ -230,11 +230,11 @@ class Lessor:
             return True
         return any(now - proposed >= EXPIRE_RETRY_S for proposed in islice(self._expiring.values(), 1))
 
-    def overdue(self, now: float, most: int) -> list[Lease]:
+    def overdue(self, now: float, most: int) -> list[StoredLease]:
         """Up to `most` leases that the leader has to propose to expire. Proposals without effect are repeated after a
         while.
         """
-        due: list[Lease] = []
+        due: list[StoredLease] = []
         for lease_id, proposed in self._expiring.items():
             if now - proposed < EXPIRE_RETRY_S or len(due) == most:
                 break
@@ -254,7 +254,7 @@ class Lessor:
             self._expiring[lease.lease_id] = now
         return due
 
-    def _note_deadline(self, lease: Lease) -> None:
+    def _note_deadline(self, lease: StoredLease) -> None:
         """Push the deadline onto the heap that `overdue` reads.
 
         Only the leader pops the heap, so entries of revoked leases stay in it. Rebuild the heap when more than half of

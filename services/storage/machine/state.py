@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
-from quorate.storage.auth.store import AuthStore, Change
+from quorate.storage.auth.store import AuthStore, RowChange
 from quorate.storage.db.database import Database
 from quorate.storage.db.schema import DamagedDatabase, opened, sealed
 from quorate.storage.machine import lineage
@@ -25,7 +25,7 @@ from quorate.storage.machine.lineage import StoredLineage
 from quorate.storage.mvcc.hashkv import Hashes
 from quorate.storage.mvcc.kvstore import Store
 from quorate.storage.v2 import tables as v2_tables
-from quorate.storage.v2.store import Store as V2Store
+from quorate.storage.v2.store import V2Tree
 
 # Exceptions that mean: the row has the wrong type or shape, so the database is damaged.
 NOT_AS_WRITTEN: Final = (
@@ -88,11 +88,11 @@ class State:
         )
         self.lineage = StoredLineage(self.database)
         self.auth = AuthStore(token_ttl_ms)
-        self.auth.load((Change(*row) for row in read("auth", "kind, name, value")), int(now * 1000))
+        self.auth.load((RowChange(*row) for row in read("auth", "kind, name, value")), int(now * 1000))
         alarms = [(kind, _unsigned(member)) for kind, member in read("alarm", "kind, member_id")]
         assert {kind for kind, _ in alarms} <= {rpc_pb2.NOSPACE, rpc_pb2.CORRUPT}, "an alarm of no kind"
         self.alarms = Alarms(alarms)
-        self.v2: V2Store[Any] = v2_tables.load(self.database.connection)
+        self.v2: V2Tree[Any] = v2_tables.load(self.database.connection)
         execute("PRAGMA shrink_memory")  # the cache is full of pages that only a start reads
 
     def commit(self) -> None:

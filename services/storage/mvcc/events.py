@@ -44,7 +44,7 @@ SHORT_KEY_BYTES_MAX: Final = 127  # the length of such a key is a varint of one 
 SHORT_KEY_START: Final = 2  # in its KeyValue: after the tag and that byte
 
 
-class History:
+class EventRead:
     """One request for history. It is made on the main thread. If it `needs_reader`, `read` runs on a reader thread
     after everything was committed.
     """

@@ -14,7 +14,7 @@ HOLD_S: Final = 30.0  # then the api worker is asked whether its client still wa
 Place = TypeVar("Place")  # where the answer goes
 
 
-class Change(NamedTuple):
+class V2Event(NamedTuple):
     """One event. Every change of the store has one, and its index follows that of the event before."""
 
     etcd_index: int
@@ -25,22 +25,22 @@ class Change(NamedTuple):
     body: bytes  # JSON
 
 
-class History:
+class EventWindow:
     """The events after `cleared_index`, without a gap."""
 
     def __init__(self, cleared_index: int) -> None:
         self.cleared_index = cleared_index  # events up to it are gone
-        self._changes: dict[int, Change] = {}
+        self._changes: dict[int, V2Event] = {}
         self._bytes = 0
 
-    def add(self, change: Change) -> None:
+    def add(self, change: V2Event) -> None:
         self._changes[change.etcd_index] = change
         self._bytes += len(change.body)
         while len(self._changes) > EVENTS_MAX or self._bytes > BYTES_MAX:
             self.cleared_index = next(iter(self._changes))
             self._bytes -= len(self._changes.pop(self.cleared_index).body)
 
-    def since(self, index: int) -> list[Change]:
+    def since(self, index: int) -> list[V2Event]:
         """The events from an index on."""
         if not self._changes:
             return []
@@ -53,12 +53,12 @@ class History:
             cause = f"the requested history has been cleared [{self.cleared_index + 1}/{wait.since_index}]"
             raise V2Error(Ecode.EVENT_INDEX_CLEARED, cause.encode(), current_index)
 
-    def find(self, wait: Wait) -> Change | None:
+    def find(self, wait: Wait) -> V2Event | None:
         """The first event that the client waits for."""
         return next((change for change in self.since(wait.since_index) if is_wanted(wait, change)), None)
 
 
-def is_wanted(wait: Wait, change: Change) -> bool:
+def is_wanted(wait: Wait, change: V2Event) -> bool:
     """Whether a client that waits like this gets the event from history.
 
     As in etcd, that includes hidden keys if the event is older than the request.
@@ -104,7 +104,7 @@ class Waits(Generic[Place]):
         """Whether a client waits for this path."""
         return path in self._waits
 
-    def notify(self, change: Change, removed: list[bytes]) -> None:
+    def notify(self, change: V2Event, removed: list[bytes]) -> None:
         """Answer those who wait for the path of an event, for something in a directory above it, or for a removed path.
 
         `removed` are paths of nodes that the change removed with their directory.
@@ -134,7 +134,7 @@ class Waits(Generic[Place]):
         ready, self._ready = self._ready, []
         return ready
 
-    def _notify_at(self, path: bytes, change: Change, recursive_only: bool = False) -> None:
+    def _notify_at(self, path: bytes, change: V2Event, recursive_only: bool = False) -> None:
         for place, wait in list(self._waits.get(path, {}).items()):
             if change.etcd_index >= wait.since_index and (wait.recursive or not recursive_only):
                 self._drop(place)
@@ -148,7 +148,7 @@ class Waits(Generic[Place]):
                 del self._waits[path]
 
 
-def event_of(change: Change) -> Event:
+def event_of(change: V2Event) -> Event:
     """The answer to a client that waited for this event."""
     return Event(change.action, False, change.etcd_index, 0, 0, change.body)
 

@@ -19,7 +19,7 @@ REMEMBERED_MAX: Final = 1000  # length of a JSON text that is kept beside the va
 OUTDATED_MAX: Final = 1000  # outdated entries, beside as many as there are nodes, until they are dropped
 
 
-class Node:
+class V2Node:
     """A key, or a directory if it has `children`."""
 
     __slots__ = (
@@ -28,14 +28,14 @@ class Node:
     )
 
     def __init__(
-        self, number: int, parent: Node | None, name: bytes, value: bytes | None, index: int, expires_ns: int = 0
+        self, number: int, parent: V2Node | None, name: bytes, value: bytes | None, index: int, expires_ns: int = 0
     ) -> None:
         """`value` is None for a directory."""
         self.number = number  # the row in the database; members may differ in it
         self.parent = parent
         self.name = name
         self.value = value or b""
-        self.children: dict[bytes, Node] | None = {} if value is None else None
+        self.children: dict[bytes, V2Node] | None = {} if value is None else None
         self.created_index = index
         self.modified_index = index
         self.expires_ns = expires_ns  # since 1970; 0: never
@@ -46,7 +46,7 @@ class Node:
         return self.children is not None
 
     @property
-    def siblings(self) -> dict[bytes, Node]:
+    def siblings(self) -> dict[bytes, V2Node]:
         """The content of the directory that the node is in. The root is in none."""
         assert self.parent is not None, "the root has no siblings"
         assert self.parent.children is not None, "a parent is a directory"
@@ -56,7 +56,7 @@ class Node:
     def path(self) -> bytes:
         """The path, with the namespace."""
         names = []
-        node: Node | None = self
+        node: V2Node | None = self
         while node is not None:
             names.append(node.name)
             node = node.parent
@@ -99,7 +99,7 @@ class Node:
         return text
 
 
-def _content(directory: Node, key: str, now_ns: int, recursive: bool, is_sorted: bool) -> str:
+def _content(directory: V2Node, key: str, now_ns: int, recursive: bool, is_sorted: bool) -> str:
     """The nodes of a directory, without the hidden ones. `key` is the JSON text of its path."""
     assert directory.children is not None, "it is a directory"
     nodes = directory.children.values()
@@ -116,7 +116,7 @@ def _content(directory: Node, key: str, now_ns: int, recursive: bool, is_sorted:
     return ",".join(parts)
 
 
-def _name(node: Node) -> bytes:
+def _name(node: V2Node) -> bytes:
     return node.name
 
 
@@ -134,14 +134,14 @@ class Expiry:
     """
 
     def __init__(self) -> None:
-        self._times: dict[Node, int] = {}
-        self._heap: list[tuple[int, bytes, int, Node]] = []
+        self._times: dict[V2Node, int] = {}
+        self._heap: list[tuple[int, bytes, int, V2Node]] = []
         self._entries = count()  # nodes cannot be compared
 
     def __len__(self) -> int:
         return len(self._times)
 
-    def note(self, node: Node) -> None:
+    def note(self, node: V2Node) -> None:
         """Take over the time of a node, which may be new, changed or none."""
         if not node.expires_ns:
             self.forget(node)
@@ -152,11 +152,11 @@ class Expiry:
                 self._heap = [entry for entry in self._heap if self._is_current(entry)]
                 heapify(self._heap)
 
-    def forget(self, node: Node) -> None:
+    def forget(self, node: V2Node) -> None:
         """The node was removed."""
         self._times.pop(node, None)
 
-    def first(self, until_ns: int) -> Node | None:
+    def first(self, until_ns: int) -> V2Node | None:
         """The first node that expires up to this time."""
         while self._heap and self._heap[0][0] <= until_ns:
             if self._is_current(self._heap[0]):
@@ -164,5 +164,5 @@ class Expiry:
             heappop(self._heap)
         return None
 
-    def _is_current(self, entry: tuple[int, bytes, int, Node]) -> bool:
+    def _is_current(self, entry: tuple[int, bytes, int, V2Node]) -> bool:
         return self._times.get(entry[3]) == entry[0]

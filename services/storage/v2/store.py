@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, Generic
 
-from quorate.storage.v2.events import Change, History, Place, Waits, event_of, nothing_until
-from quorate.storage.v2.nodes import NAMESPACE_BYTES, SECOND_NS, Expiry, Node
-from quorate.wire.v2 import KEYS, Ecode, Event, Method, Request, V2Error, Wait
+from quorate.storage.v2.events import EventWindow, Place, V2Event, Waits, event_of, nothing_until
+from quorate.storage.v2.nodes import NAMESPACE_BYTES, SECOND_NS, Expiry, V2Node
+from quorate.wire.v2 import KEYS, Ecode, Event, Method, V2Error, V2Request, Wait
 
 FIRST_INDEX: Final = 3  # etcd's members have recorded themselves by then; clients take an index of 0 for none
 ROOT: Final = 0  # numbers of the two directories that are always there
@@ -38,23 +38,23 @@ _COUNTED_AS_SUCCESS: Final = {  # refusals that etcd counts so
 }
 
 
-class Store(Generic[Place]):
+class V2Tree(Generic[Place]):
     """The tree, its index and its history. A request that raises V2Error has changed nothing."""
 
     def __init__(self, index: int = FIRST_INDEX, cleared_index: int = 0) -> None:
         """`cleared_index` is that of the last event that is no longer in the history."""
         self.index = index
-        self.history = History(cleared_index)
+        self.history = EventWindow(cleared_index)
         self.expiry = Expiry()
         self.waits: Waits[Place] = Waits()
         self.statistics = Statistics()
-        self.changed_nodes: dict[int, Node | None] = {}  # to be written; None: removed
-        self.new_changes: list[Change] = []  # to be written
-        self.root = Node(ROOT, None, b"", None, 0)
+        self.changed_nodes: dict[int, V2Node | None] = {}  # to be written; None: removed
+        self.new_changes: list[V2Event] = []  # to be written
+        self.root = V2Node(ROOT, None, b"", None, 0)
         self._newest_number = ROOT
-        self.keys_root = Node(KEYS_ROOT, self.root, KEYS[1:], None, 0)
+        self.keys_root = V2Node(KEYS_ROOT, self.root, KEYS[1:], None, 0)
         self.add(self.keys_root)
-        self._methods: dict[Method, Callable[[Request], Event]] = {
+        self._methods: dict[Method, Callable[[V2Request], Event]] = {
             Method.GET: self._get,
             Method.QGET: self._get,
             Method.PUT: self._put,
@@ -62,13 +62,13 @@ class Store(Generic[Place]):
             Method.DELETE: self._delete,
         }
 
-    def add(self, node: Node) -> None:
+    def add(self, node: V2Node) -> None:
         """Put a node into its parent, in place of one with the same name."""
         node.siblings[node.name] = node
         self._newest_number = max(self._newest_number, node.number)
         self.expiry.note(node)
 
-    def do(self, request: Request) -> Event:
+    def do(self, request: V2Request) -> Event:
         """Carry out a request other than SYNC."""
         return self._methods[request.method](request)
 
@@ -89,17 +89,17 @@ class Store(Generic[Place]):
 
     # --- requests ----------------------------------------------------------------------------------------------------
 
-    def _get(self, request: Request) -> Event:
+    def _get(self, request: V2Request) -> Event:
         with self.statistics.counted("get"):
             node = self._found(request.path)
             text = node.listing(request.time_ns, request.recursive, request.is_sorted)
             return Event("get", False, self.index, 0, 0, _json("get", text))
 
-    def _post(self, request: Request) -> Event:
+    def _post(self, request: V2Request) -> Event:
         with self.statistics.counted("create"):
             return self._create("create", request, request.path + b"/%020d" % (self.index + 1))
 
-    def _put(self, request: Request) -> Event:
+    def _put(self, request: V2Request) -> Event:
         if request.prev_exist is False:
             with self.statistics.counted("create"):
                 return self._create("create", request, request.path)
@@ -119,7 +119,7 @@ class Store(Generic[Place]):
         with self.statistics.counted("set"):
             return self._set(request)
 
-    def _delete(self, request: Request) -> Event:
+    def _delete(self, request: V2Request) -> Event:
         if request.prev_index or request.prev_value:
             with self.statistics.counted("compareAndDelete"):
                 node = self._found(request.path)
@@ -136,7 +136,7 @@ class Store(Generic[Place]):
 
     # --- checks ------------------------------------------------------------------------------------------------------
 
-    def _found(self, path: bytes) -> Node:
+    def _found(self, path: bytes) -> V2Node:
         node = self.root
         for name in _names(path):
             if node.children is None:
@@ -151,7 +151,7 @@ class Store(Generic[Place]):
         if path in READ_ONLY:
             raise V2Error(Ecode.ROOT_READ_ONLY, b"/", self.index)
 
-    def _compare(self, node: Node, request: Request) -> None:
+    def _compare(self, node: V2Node, request: V2Request) -> None:
         if node.is_dir:
             raise self._error(Ecode.NOT_FILE, request.path)
         differences = []
@@ -167,7 +167,7 @@ class Store(Generic[Place]):
 
     # --- changes -----------------------------------------------------------------------------------------------------
 
-    def _set(self, request: Request) -> Event:
+    def _set(self, request: V2Request) -> Event:
         """Replace a key, or create a key or directory."""
         try:
             node = self._found(request.path)
@@ -184,7 +184,7 @@ class Store(Generic[Place]):
         value = node.value if request.refresh else request.value
         return self._place("set", request, (node.number, node.parent, node.name), value, previous)
 
-    def _create(self, action: str, request: Request, path: bytes) -> Event:
+    def _create(self, action: str, request: V2Request, path: bytes) -> Event:
         """Create a key or directory, and the directories above it."""
         self._check_writable(path)
         *above, name = _names(path)
@@ -203,26 +203,26 @@ class Store(Generic[Place]):
             raise self._error(Ecode.NODE_EXIST, path)
         return self._place(action, request, (self._newest_number + 1, node, name), request.value, "")
 
-    def _make_directories(self, node: Node, names: list[bytes]) -> Node:
+    def _make_directories(self, node: V2Node, names: list[bytes]) -> V2Node:
         for name in names:
-            node = Node(self._newest_number + 1, node, name, None, self.index + 1)
+            node = V2Node(self._newest_number + 1, node, name, None, self.index + 1)
             self.add(node)
             self.changed_nodes[node.number] = node
         return node
 
     def _place(
-        self, action: str, request: Request, place: tuple[int, Node, bytes], value: bytes, previous: str
+        self, action: str, request: V2Request, place: tuple[int, V2Node, bytes], value: bytes, previous: str
     ) -> Event:
         """Put a new node to its place. `previous` is the JSON of the one that was there."""
         expires_ns = expiry_of(request)
-        node = Node(*place, None if request.is_dir else value, self.index + 1)
+        node = V2Node(*place, None if request.is_dir else value, self.index + 1)
         node.expires_ns = expires_ns if expires_ns >= EARLIEST_NS else 0
         self.add(node)
         self.changed_nodes[node.number] = node
         is_refresh = request.refresh and bool(previous)
         return self._changed(action, node.path, node.text(request.time_ns), previous, is_refresh=is_refresh)
 
-    def _write(self, action: str, node: Node, request: Request) -> Event:
+    def _write(self, action: str, node: V2Node, request: V2Request) -> Event:
         """Change the value and the time to live of a node. A directory keeps its index."""
         previous = node.text(request.time_ns)
         before = node.modified_index
@@ -238,14 +238,14 @@ class Store(Generic[Place]):
         self.changed_nodes[node.number] = node
         return self._changed(action, node.path, text, previous, is_refresh=request.refresh)
 
-    def _remove(self, action: str, node: Node, time_ns: int) -> Event:
+    def _remove(self, action: str, node: V2Node, time_ns: int) -> Event:
         """Remove a node with everything in it."""
         path, previous, text = node.path, node.text(time_ns), node.tombstone(self.index + 1)
         del node.siblings[node.name]
         paths = self._forget(node, path)
         return self._changed(action, path, text, previous, removed=paths, removes_dir=node.is_dir)
 
-    def _forget(self, top: Node, path: bytes) -> list[bytes]:
+    def _forget(self, top: V2Node, path: bytes) -> list[bytes]:
         """Forget a removed node with everything in it. Returns the paths that clients wait for."""
         found = []
         left = [(top, path)]
@@ -272,14 +272,14 @@ class Store(Generic[Place]):
     ) -> Event:
         """Count and record a change, and tell those who wait for it."""
         self.index += 1
-        change = Change(self.index, action, path, is_refresh, removes_dir, _json(action, text, previous))
+        change = V2Event(self.index, action, path, is_refresh, removes_dir, _json(action, text, previous))
         self.history.add(change)
         self.new_changes.append(change)
         self.waits.notify(change, removed or [])
         return event_of(change)._replace(is_created=action == "create" or (action == "set" and not previous))
 
 
-def expiry_of(request: Request) -> int:
+def expiry_of(request: V2Request) -> int:
     """When the key of a request expires, in nanoseconds since 1970; 0: never. A huge TTL overflows as in Go."""
     return 0 if request.ttl is None else _as_int64(request.time_ns + request.ttl * SECOND_NS)
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from quorate.storage.db.schema import opened, sealed
-from quorate.storage.v2.events import Change
-from quorate.storage.v2.nodes import Node
-from quorate.storage.v2.store import KEYS_ROOT, ROOT, Store
+from quorate.storage.v2.events import V2Event
+from quorate.storage.v2.nodes import V2Node
+from quorate.storage.v2.store import KEYS_ROOT, ROOT, V2Tree
 
 
 def are_used(connection: sqlite3.Connection) -> bool:
@@ -18,37 +18,37 @@ def are_used(connection: sqlite3.Connection) -> bool:
     return bool(tables[0] and connection.execute("SELECT count(*) FROM v2_state").fetchone()[0])
 
 
-def load(connection: sqlite3.Connection) -> Store[Any]:
+def load(connection: sqlite3.Connection) -> V2Tree[Any]:
     """The store in the database. DamagedDatabase if a row is not what was written.
 
     A row of the wrong shape raises LookupError, TypeError, ValueError or AssertionError.
     """
     if not are_used(connection):
-        return Store()
+        return V2Tree()
 
     def read(statement: str) -> Iterator[tuple[Any, ...]]:
         return opened(connection.execute(statement))
 
     ((_, index, cleared_index, statistics),) = read("SELECT * FROM v2_state")
-    store: Store[Any] = Store(index, cleared_index)
+    store: V2Tree[Any] = V2Tree(index, cleared_index)
     store.statistics.load(statistics)
     parents = {ROOT: store.root, KEYS_ROOT: store.keys_root}
     # A directory has a lower number than its content.
     for number, parent, name, created_index, modified_index, expires_ns, value in read(
         "SELECT * FROM v2_node ORDER BY number"
     ):
-        node = Node(number, parents[parent], name, value, created_index)
+        node = V2Node(number, parents[parent], name, value, created_index)
         node.modified_index = modified_index
         node.expires_ns = expires_ns
         store.add(node)
         if node.is_dir:
             parents[number] = node
     for row in read("SELECT * FROM v2_event ORDER BY etcd_index"):
-        store.history.add(Change(*row))
+        store.history.add(V2Event(*row))
     return store
 
 
-def write(store: Store[Any], later: Callable[..., None]) -> int:
+def write(store: V2Tree[Any], later: Callable[..., None]) -> int:
     """Add what has changed to the next transaction. Returns about how many bytes that is.
 
     The tables exist: the first change follows the log entry that raises the cluster to the level of the v2 API.

@@ -2,7 +2,7 @@
 
 from quorate.api.calls.counters import REQUESTS, UNKNOWN, VERSIONS_MAX, RequestsByVersion, Traffic
 from quorate.api.calls.dispatch import Context
-from quorate.api.metrics.exposition import CallMetrics, Metrics
+from quorate.api.metrics.exposition import ApiMetrics, CallMetrics
 
 
 def test_calls_with_the_same_version_are_counted_together() -> None:
@@ -26,6 +26,6 @@ def test_a_context_knows_where_its_calls_are_counted() -> None:
 
 def test_requests_are_shown_with_type_and_version() -> None:
     REQUESTS.of("3.6").unary, REQUESTS.of("3.6").streams = 2, 0
-    text = Metrics({}, CallMetrics({}, Traffic())).text()
+    text = ApiMetrics({}, CallMetrics({}, Traffic())).text()
     shown = [line for line in text.splitlines() if 'client_api_version="3.6"' in line]
     assert shown == ['etcd_server_client_requests_total{client_api_version="3.6",type="unary"} 2.0']

@@ -14,7 +14,7 @@ import pytest
 from harness.deadlines import until
 from harness.fakes.http2_peer import message, request_headers
 from quorate.api.calls import downloads
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.port import long_answers
 from quorate.proto.frames import REFUSED_STREAM
 from quorate.proto.rpc_pb2 import RangeRequest
@@ -99,7 +99,9 @@ class Transfer:
 
 @contextlib.asynccontextmanager
 async def transfer(user: str = "") -> AsyncIterator[Transfer]:
-    async with worker(limits=Limits(send_high_bytes=100_000, send_low_bytes=20_000), request_timeout_s=30) as door:
+    async with worker(
+        limits=ConnectionLimits(send_high_bytes=100_000, send_low_bytes=20_000), request_timeout_s=30
+    ) as door:
         reader, writer = await asyncio.open_connection(*door.host_and_port)
         made = Transfer(door, writer)
         made.client.initiate_connection()

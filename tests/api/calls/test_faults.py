@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from harness.deadlines import until
 from quorate.api.calls import faults
 from quorate.api.calls.dispatch import StreamRoute
-from quorate.api.concurrency.recipes import Keys, Waiter
+from quorate.api.concurrency.recipes import RecipeKeys, Waiter
 from quorate.api.credentials.passwords import Passwords
 from quorate.api.v3rpc import kv
 from quorate.api.v3rpc.snapshot import Download
@@ -48,8 +48,13 @@ ALICE = rpc_pb2.AuthUserAddRequest(name="alice", password="secret")
 PLACES: dict[str, tuple[object, str, Any, Callable[[grpc.aio.Channel], Awaitable[bytes]]]] = {
     "a password's thread": (Passwords, "hash", breaks_later, lambda c: unary(c, "/etcdserverpb.Auth/UserAdd", ALICE)),
     "a lock": (Waiter, "create", breaks_later, lambda c: unary(c, "/v3lockpb.Lock/Lock", LOCK)),
-    "an election": (Keys, "get", breaks_later, lambda c: unary(c, "/v3electionpb.Election/Leader", LEADER)),
-    "an observation": (Keys, "get", breaks_later, lambda c: streamed(c, "/v3electionpb.Election/Observe", LEADER)),
+    "an election": (RecipeKeys, "get", breaks_later, lambda c: unary(c, "/v3electionpb.Election/Leader", LEADER)),
+    "an observation": (
+        RecipeKeys,
+        "get",
+        breaks_later,
+        lambda c: streamed(c, "/v3electionpb.Election/Observe", LEADER),
+    ),
     "a request": (
         kv,
         "check_put",

@@ -9,7 +9,7 @@ from harness.deadlines import until
 from harness.fakes.ring import LEADER
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
-from quorate.api.v3rpc.maintenance import Maintenance
+from quorate.api.v3rpc.maintenance import MaintenanceService
 from quorate.proto.rpc_pb2 import StatusResponse
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -75,6 +75,6 @@ async def test_the_applied_index_is_the_newer_one_whichever_answer_comes_last(in
     """The backup relies on it: after a linearizable read, the index covers every earlier write."""
     async with worker() as door:
         shares = [StatusResponse(raftAppliedIndex=index).SerializeToString() for index in indexes]
-        merged = Maintenance(door.ring, "3.7.0", Callers(door.ring))._composed(shares)
+        merged = MaintenanceService(door.ring, "3.7.0", Callers(door.ring))._composed(shares)
         status = StatusResponse.FromString(merged)
         assert 9 == status.raftAppliedIndex == status.raftIndex

@@ -5,10 +5,10 @@ from random import Random
 import pytest
 
 from quorate.api.clients.prefixes import PREFIX_BYTES_MAX, key_in, prefix_of
-from quorate.api.clients.usage import CLIENTS_MAX, OTHERS, PERIOD_S, PREFIXES_MAX, Client, Usage, Usages
+from quorate.api.clients.usage import CLIENTS_MAX, OTHERS, PERIOD_S, PREFIXES_MAX, ClientIdentity, Usage, Usages
 from quorate.proto import rpc_pb2 as rpc
 
-ALICE = Client("10.0.0.1", "alice", "grpc")
+ALICE = ClientIdentity("10.0.0.1", "alice", "grpc")
 
 
 def test_a_steady_load_has_its_rate_at_any_moment_and_is_forgotten_after_two_periods():
@@ -24,7 +24,7 @@ def test_a_steady_load_has_its_rate_at_any_moment_and_is_forgotten_after_two_per
 def test_clients_beyond_the_bound_are_summed_up():
     usages = Usages()
     for number in range(2 * CLIENTS_MAX):
-        usages.of(Client(str(number), "", "v1"), 1.0).calls += 1
+        usages.of(ClientIdentity(str(number), "", "v1"), 1.0).calls += 1
     sums, _ = usages.recent(1.0)
     assert (CLIENTS_MAX + 1, CLIENTS_MAX) == (len(sums), sums[OTHERS].calls)
 

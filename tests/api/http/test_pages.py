@@ -9,19 +9,19 @@ from typing import Any
 import pytest
 
 from quorate.api.calls.counters import Tally, Traffic
-from quorate.api.calls.node_view import Report
+from quorate.api.calls.node_view import MetricsReport
 from quorate.api.http.gateway.json_codec import Decoder
 from quorate.api.http.gateway.routes import ROUTES
 from quorate.api.http.openapi.examples import REQUESTS, RESPONSES
 from quorate.api.metrics import page
-from quorate.api.metrics.exposition import CallMetrics, Metrics
+from quorate.api.metrics.exposition import ApiMetrics, CallMetrics
 from quorate.wire import errors
 from quorate.wire.versions import ETCD_VERSION
 from tests.api.conftest import Pages
 
 
 def merge(texts: list[str]) -> str:
-    return page.merge(map(Report, texts))
+    return page.merge(map(MetricsReport, texts))
 
 
 def test_an_unknown_path_is_gos_404(pages: Pages) -> None:
@@ -102,13 +102,13 @@ def test_labels_keep_samples_apart_even_with_spaces_in_them() -> None:
 
 
 def test_values_common_to_all_workers_are_not_summed() -> None:
-    text = Metrics({}).text()
+    text = ApiMetrics({}).text()
     assert f'etcd_server_version{{server_version="{ETCD_VERSION}"}} 1\n' in merge([text, text])
 
 
 def test_two_workers_in_one_process_have_separate_metrics() -> None:
     traffic = Traffic()
-    first, second = Metrics({}, CallMetrics({}, traffic)), Metrics({}, CallMetrics({}, Traffic()))
+    first, second = ApiMetrics({}, CallMetrics({}, traffic)), ApiMetrics({}, CallMetrics({}, Traffic()))
     traffic.sent_bytes += 1
     assert "etcd_network_client_grpc_sent_bytes_total 1\n" in merge([first.text()])
     assert "etcd_network_client_grpc_sent_bytes_total 0\n" in merge([second.text()])
@@ -216,7 +216,7 @@ def test_metrics_are_compressed_on_request(pages: Pages, accepted: str, coding: 
 
 
 def test_features_and_network_figures_have_the_names_of_etcd(pages: Pages) -> None:
-    pages.metrics = Metrics({"InitialCorruptCheck": True, "TxnModeWriteWithSharedBuffer": False})
+    pages.metrics = ApiMetrics({"InitialCorruptCheck": True, "TxnModeWriteWithSharedBuffer": False})
     text = pages.get("/metrics").text
     assert 'etcd_server_feature_enabled{name="InitialCorruptCheck",stage="ALPHA"} 1' in text
     assert 'etcd_server_feature_enabled{name="TxnModeWriteWithSharedBuffer",stage="BETA"} 0' in text

@@ -4,7 +4,7 @@ import zlib
 
 from harness.fakes.http2_peer import WATCH, H2Client, RawClient, message
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 
 
 def test_unary_call_is_one_event_and_its_answer_is_ok() -> None:
@@ -173,7 +173,7 @@ def test_compressed_message_is_decoded_when_its_encoding_was_declared() -> None:
 
 
 def test_a_compression_bomb_is_rejected_at_the_message_limit() -> None:
-    client = H2Client(Limits(message_bytes_max=10_000))
+    client = H2Client(ConnectionLimits(message_bytes_max=10_000))
     packer = zlib.compressobj(wbits=31)
     packed = packer.compress(b"a" * 5_000_000) + packer.flush()
     stream_id = client.open("/etcdserverpb.KV/Put", ("grpc-encoding", "gzip"))
@@ -199,7 +199,7 @@ def test_unknown_compression_is_unimplemented_and_names_the_known_ones() -> None
 
 
 def test_message_over_the_limit_is_refused_by_its_announced_length() -> None:
-    client = H2Client(Limits(message_bytes_max=2_097_152))
+    client = H2Client(ConnectionLimits(message_bytes_max=2_097_152))
     stream_id = client.open()
     client.h2.send_data(stream_id, message(b"")[:1] + (2_097_153).to_bytes(4, "big"))
     assert client.exchange() == []

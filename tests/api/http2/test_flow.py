@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from harness.fakes.http2_peer import WATCH, H2Client, RawClient, message, request_headers
 from quorate.api.http2.events import CALL
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto import frames
 from quorate.proto.frames import frame
 
@@ -68,7 +68,7 @@ def test_a_slow_reader_of_one_stream_does_not_block_another() -> None:
 
 
 def test_streams_take_turns() -> None:
-    client = RawClient(Limits(frame_bytes_max=16_384))
+    client = RawClient(ConnectionLimits(frame_bytes_max=16_384))
     client.give(frames.window_update(0, 1 << 20) + client.call(1, b"x") + client.call(3, b"x"))
     client.server.sender.respond(1, b"a" * 60_000)
     client.server.sender.respond(3, b"b" * 60_000)
@@ -136,7 +136,7 @@ def test_zero_window_update_resets_the_stream() -> None:
 
 
 def test_a_producer_is_blocked_and_notified_when_it_may_continue() -> None:
-    client = RawClient(Limits(send_high_bytes=10_000, send_low_bytes=5_000))
+    client = RawClient(ConnectionLimits(send_high_bytes=10_000, send_low_bytes=5_000))
     client.give(client.headers(1, request_headers(WATCH)) + frames.settings({frames.INITIAL_WINDOW_SIZE: 0}))
     assert client.server.sender.send(1, b"a" * 5_000)
     assert not client.server.sender.send(1, b"a" * 6_000)
@@ -161,7 +161,7 @@ def test_a_client_that_never_reads_costs_no_more_than_its_answer() -> None:
 
 @pytest.mark.parametrize(("size", "resets"), [(10_000, []), (10_001, [(1, frames.FLOW_CONTROL_ERROR)])])
 def test_client_that_overruns_the_stream_window_is_reset(size: int, resets: list) -> None:
-    client = RawClient(Limits(stream_window_bytes=10_000))
+    client = RawClient(ConnectionLimits(stream_window_bytes=10_000))
     client.give(client.headers(1, request_headers()))
     client.give(frame(frames.DATA, 0, 1, message(b"x" * 1_000_000)[:size]))
     assert resets == client.resets()
@@ -169,7 +169,7 @@ def test_client_that_overruns_the_stream_window_is_reset(size: int, resets: list
 
 
 def test_a_client_that_exceeds_the_connection_window_is_disconnected() -> None:
-    client = RawClient(Limits(connection_window_bytes=65_535, stream_window_bytes=65_535))
+    client = RawClient(ConnectionLimits(connection_window_bytes=65_535, stream_window_bytes=65_535))
     many = b"".join(client.call(2 * number + 1, b"x" * 16_000) for number in range(5))
     client.give(many)
     answer = client.goaway()
@@ -180,7 +180,7 @@ def test_a_client_that_exceeds_the_connection_window_is_disconnected() -> None:
 @settings(max_examples=60, deadline=None)
 @given(st.data())
 def test_windows_are_kept_whatever_the_client_grants(data: st.DataObject) -> None:
-    client = RawClient(Limits(frame_bytes_max=16_384))
+    client = RawClient(ConnectionLimits(frame_bytes_max=16_384))
     sizes = data.draw(st.lists(st.integers(0, 200_000), min_size=1, max_size=6))
     initial = data.draw(st.integers(0, 100_000))
     client.give(frames.settings({frames.INITIAL_WINDOW_SIZE: initial}))

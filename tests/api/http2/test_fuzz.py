@@ -9,17 +9,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from harness.fakes.http2_peer import SESSION, UNARY, split_frames
-from quorate.api.http2.connection import Connection
+from quorate.api.http2.connection import Http2Connection
 from quorate.api.http2.events import CALL, CANCELLED
 from quorate.api.http2.heads import HeadDecoder
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto import frames
 from quorate.proto.frames import frame
 
 
 def reported(pieces: list[bytes]) -> tuple[list[tuple[int, int, bytes, bytes]], bytes]:
     """Return the events and answers of one connection that reads `pieces`."""
-    server = Connection(Limits(), UNARY, now=0.0)
+    server = Http2Connection(ConnectionLimits(), UNARY, now=0.0)
     events = []
     output = server.sender.output()
     for piece in pieces:
@@ -63,7 +63,7 @@ def test_any_cut_gives_the_same_events(cuts: list[int]) -> None:
 
 def survives(data: bytes) -> None:
     """Feed `data` and check that the output is valid and the connection's counters are consistent."""
-    server = Connection(Limits(), UNARY, now=0.0)
+    server = Http2Connection(ConnectionLimits(), UNARY, now=0.0)
     open_calls: set[int] = set()
     for at in range(0, len(data), 50):
         for kind, stream_id, _, _ in server.receive(data[at : at + 50], 0.0):
@@ -128,7 +128,7 @@ VALUES = st.one_of(st.sampled_from((b"", b"trailers", b"application/grpc", b"y" 
 @given(st.lists(st.lists(st.tuples(NAMES, VALUES, st.booleans()), max_size=8), max_size=8), st.booleans())
 def test_header_blocks_are_decoded_as_by_the_hpack_library(lists, huffman):
     encoder, plain = Encoder(), Decoder()
-    decoder = HeadDecoder(Limits(), UNARY)
+    decoder = HeadDecoder(ConnectionLimits(), UNARY)
     for fields in lists:
         block = encoder.encode(fields, huffman=huffman)
         expected = [(bytes(name), bytes(value)) for name, value in plain.decode(block, raw=True)]
@@ -138,7 +138,7 @@ def test_header_blocks_are_decoded_as_by_the_hpack_library(lists, huffman):
 @settings(max_examples=500, deadline=None)
 @given(st.lists(st.binary(max_size=30), max_size=5))
 def test_random_blocks_are_handled_as_by_the_hpack_library(blocks: list[bytes]) -> None:
-    plain, decoder = Decoder(), HeadDecoder(Limits(), UNARY)
+    plain, decoder = Decoder(), HeadDecoder(ConnectionLimits(), UNARY)
     for block in blocks:
         try:
             expected = [(bytes(name), bytes(value)) for name, value in plain.decode(block, raw=True)]

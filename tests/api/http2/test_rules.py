@@ -7,7 +7,7 @@ import pytest
 from harness.fakes.http2_peer import PUT, WATCH, HeaderList, RawClient, message, request_headers, without
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED
 from quorate.api.http2.keepalive import BANDWIDTH_PING
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.http2.sender import POSTPONED_BYTES
 from quorate.api.http2.streams import STREAM_BYTES
 from quorate.proto import frames
@@ -124,7 +124,7 @@ def test_steady_use_of_control_frames_is_not_a_flood() -> None:
 
 
 def test_header_list_far_over_the_limit_ends_the_connection() -> None:
-    client = RawClient(Limits(header_list_bytes_max=1_000))
+    client = RawClient(ConnectionLimits(header_list_bytes_max=1_000))
     client.give(client.headers(1, request_headers(PUT, ("a", "x" * 5_000))))
     assert goaway_code(client) == frames.ENHANCE_YOUR_CALM
 
@@ -264,7 +264,7 @@ def test_content_length_that_differs_resets_the_stream() -> None:
 
 
 def test_streams_over_the_limit_are_refused() -> None:
-    client = RawClient(Limits(concurrent_streams_max=2))
+    client = RawClient(ConnectionLimits(concurrent_streams_max=2))
     events = client.give(b"".join(client.call(stream_id, b"x") for stream_id in (1, 3, 5)))
     assert [event[1] for event in events] == [1, 3]
     assert client.resets() == [(5, frames.REFUSED_STREAM)]
@@ -339,7 +339,7 @@ def test_pings_without_streams_are_too_many() -> None:
 
 
 def test_a_silent_peer_is_pinged_and_then_disconnected() -> None:
-    client = RawClient(Limits(keepalive_interval_s=10.0, keepalive_timeout_s=5.0))
+    client = RawClient(ConnectionLimits(keepalive_interval_s=10.0, keepalive_timeout_s=5.0))
     client.server.tick(9.0)
     assert client.take() == []
     client.server.tick(10.0)
@@ -378,7 +378,7 @@ def test_settings_are_acknowledged_and_unknown_ones_ignored() -> None:
 
 
 def test_unfinished_requests_of_a_connection_are_limited() -> None:
-    client = RawClient(Limits(partial_bytes_max=40_000))
+    client = RawClient(ConnectionLimits(partial_bytes_max=40_000))
     for stream_id in (1, 3, 5):
         client.give(client.headers(stream_id, request_headers()))
         client.give(frame(frames.DATA, 0, stream_id, message(b"x" * 20_000)[:16_000]))
@@ -389,7 +389,7 @@ def test_unfinished_requests_of_a_connection_are_limited() -> None:
 
 
 def test_requests_without_a_body_yet_are_limited() -> None:
-    client = RawClient(Limits(partial_bytes_max=100 * STREAM_BYTES))
+    client = RawClient(ConnectionLimits(partial_bytes_max=100 * STREAM_BYTES))
     for stream_id in range(1, 1001, 2):
         client.give(client.headers(stream_id, request_headers()))
     assert client.server.streams.partial_bytes == 100 * STREAM_BYTES
@@ -415,7 +415,7 @@ def test_the_body_of_a_request_without_grpcs_content_type_is_passed_on(content_t
 
 
 def test_the_window_of_an_unread_body_stays_closed() -> None:
-    client = RawClient(Limits(stream_window_bytes=65_535))
+    client = RawClient(ConnectionLimits(stream_window_bytes=65_535))
     client.give(client.headers(1, without(request_headers(), "content-type")))
     for _ in range(3):
         client.give(frame(frames.DATA, 0, 1, b"x" * 16_384))

@@ -2,15 +2,17 @@
 
 import pytest
 
-from quorate.api.calls.node_view import Report
+from quorate.api.calls.node_view import MetricsReport
 from quorate.api.metrics.page import Ledger, merge
 
 
-def report(program: str, start: int, count: int) -> Report:
-    return Report(f"# TYPE calls_total counter\ncalls_total {count}\n# TYPE open gauge\nopen 1\n", program, start)
+def report(program: str, start: int, count: int) -> MetricsReport:
+    return MetricsReport(
+        f"# TYPE calls_total counter\ncalls_total {count}\n# TYPE open gauge\nopen 1\n", program, start
+    )
 
 
-def values(ledger: Ledger, *reports: Report) -> list[str]:
+def values(ledger: Ledger, *reports: MetricsReport) -> list[str]:
     return [line for line in merge(reports, ledger).splitlines() if not line.startswith("#")]
 
 

@@ -7,7 +7,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from harness.nodes.cluster import quorate_cluster
-from quorate.api.calls.dispatch import NO_CONTEXT, Calls, Route, StreamRoute
+from quorate.api.calls.dispatch import NO_CONTEXT, NodeCalls, Route, StreamRoute
 from quorate.api.metrics import timing
 from quorate.wire import errors
 
@@ -22,9 +22,9 @@ def answering(error: errors.EtcdError | None) -> Route:
     return Route(start, serves_learner=True)
 
 
-def calls(error: errors.EtcdError | None = None) -> Calls:
+def calls(error: errors.EtcdError | None = None) -> NodeCalls:
     stream = StreamRoute(lambda _context, _responses, done: done)  # type: ignore[arg-type,return-value]
-    return cast(Calls, SimpleNamespace(routes={PUT: answering(error)}, streams={WATCH: stream}))
+    return cast(NodeCalls, SimpleNamespace(routes={PUT: answering(error)}, streams={WATCH: stream}))
 
 
 def count(registry: CollectorRegistry, kind: str, service: str, method: str) -> float | None:

@@ -10,7 +10,7 @@ import pytest
 from harness.deadlines import until
 from harness.faults import floods
 from quorate.api.http.asgi import Receive, Scope, Send, read_body, respond, until_gone
-from quorate.api.http2.limits import Limits
+from quorate.api.http2.limits import ConnectionLimits
 from quorate.proto import frames
 from tests.api.worker import Worker, failure, put, worker
 
@@ -147,7 +147,7 @@ async def test_an_unread_body_is_not_received() -> None:
     async def deaf(scope: Scope, receive: Receive, send: Send) -> None:
         await asyncio.Event().wait()
 
-    async with worker(app=deaf, limits=Limits(stream_window_bytes=65_535)) as door, http2(door) as client:
+    async with worker(app=deaf, limits=ConnectionLimits(stream_window_bytes=65_535)) as door, http2(door) as client:
         asked = asyncio.ensure_future(client.post("/", content=b"x" * LARGE))
         await until(lambda: sum(one.held_bytes for one in door.server.connections) >= 65_535)
         assert sum(one.held_bytes for one in door.server.connections) < 200_000

@@ -13,7 +13,7 @@ from harness.deadlines import wait_until
 from harness.nodes import processes, releases, servers
 from harness.nodes.cluster import page, product_cluster
 from quorate.client import Client
-from quorate.node.backup_state import State
+from quorate.node.backup_state import BackupState
 from quorate.testing import Cluster, Node
 from quorate.testing.members import marked
 
@@ -43,7 +43,7 @@ def restore(node, place, *moment, status=0):
 
 
 def state(node):
-    return State.load(node.data_dir / "run")
+    return BackupState.load(node.data_dir / "run")
 
 
 def backup_pid(node):

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.consensus.cluster.handover import Complaint, Facts, Fitness, Resignation, successor
 from quorate.consensus.loop.replica import Replica, Times
-from quorate.consensus.peers.frames import Condition, ConditionQuery
+from quorate.consensus.peers.frames import ConditionQuery, ConditionReply
 from quorate.consensus.raft.messages import NOBODY, ConfState, Role
 
 SICK = Facts(False, 0, 0, 0, False, 0.0, 0.0, 0, 0.0)
@@ -58,7 +58,7 @@ def test_the_pause_between_attempts_grows_until_the_member_is_fit() -> None:
     def tick(now: float) -> None:
         resignation.tick(replace(facts, now=now))
         for number in (2, 3):
-            resignation.receive(Condition(number, 1, 3, 10, True), now)
+            resignation.receive(ConditionReply(number, 1, 3, 10, True), now)
         resignation.tick(replace(facts, now=now))
 
     times = []
@@ -83,10 +83,10 @@ def test_a_follower_hands_nothing_over() -> None:
 
 
 ANSWERS = {
-    "well": (Condition(2, 1, 3, 10, True), 0.0),
-    "well but behind": (Condition(2, 1, 3, 9, True), 0.0),
-    "no better": (Condition(2, 1, 3, 11, False), 0.0),
-    "well long ago": (Condition(2, 1, 3, 10, True), 1.5),
+    "well": (ConditionReply(2, 1, 3, 10, True), 0.0),
+    "well but behind": (ConditionReply(2, 1, 3, 9, True), 0.0),
+    "no better": (ConditionReply(2, 1, 3, 11, False), 0.0),
+    "well long ago": (ConditionReply(2, 1, 3, 10, True), 1.5),
     "an older version": (None, 0.0),
 }
 
@@ -100,7 +100,7 @@ def test_a_leader_hands_over_only_to_a_member_that_is_better_off(complaint: Comp
     condition, age_s = ANSWERS[answer]
     resignation.tick(SICK)
     assert leader.sent == [ConditionQuery(1, 2, 3), ConditionQuery(1, 3, 3)]
-    resignation.receive(Condition(3, 1, 3, 10, False), 2.0)
+    resignation.receive(ConditionReply(3, 1, 3, 10, False), 2.0)
     if condition is not None:
         resignation.receive(condition, 2.0 - age_s)
     resignation.tick(replace(SICK, now=2.0))
@@ -115,4 +115,4 @@ def test_a_leader_hands_over_only_to_a_member_that_is_better_off(complaint: Comp
 def test_a_member_reports_its_condition() -> None:
     member = Leader({}, {})
     member.resignation(Fitness(10, 1.0)).receive(ConditionQuery(2, 1, 3), 0.0)
-    assert member.sent == [Condition(1, 2, 3, 10, False)]
+    assert member.sent == [ConditionReply(1, 2, 3, 10, False)]

@@ -7,7 +7,7 @@ from pathlib import Path
 from harness.deadlines import until
 from harness.fakes.neighbours import FakeApi, FakeStorage, grown
 from quorate.consensus.member import Host
-from quorate.consensus.metrics import Metrics
+from quorate.consensus.metrics import ConsensusMetrics
 from quorate.consensus.peers.snapshot_transfer import SnapshotReceiver
 from quorate.consensus.peers.traffic import RoundTrips
 from quorate.consensus.peers.transport import Peers, PeerSettings
@@ -64,7 +64,7 @@ async def test_metrics_have_etcds_names(tmp_path: Path) -> None:
         settings = PeerSettings(driver.member_id, 1.0, 5000, ssl.create_default_context)
         peers = Peers(loop, settings, driver.membership, set(), lambda: driver, lambda: None)
         receiver = SnapshotReceiver(loop, tmp_path, driver.install_snapshot)
-        metrics = Metrics(made, peers, receiver, RoundTrips(peers), None)
+        metrics = ConsensusMetrics(made, peers, receiver, RoundTrips(peers), None)
         with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened and len(storage.kinds) >= 3)
             promote = rpc.MemberPromoteRequest(ID=driver.member_id).SerializeToString()

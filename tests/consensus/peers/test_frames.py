@@ -37,7 +37,7 @@ EXAMPLES: list[PeerMessage] = [
     frames.Call(*FROM, 4, 2, b"request"),
     frames.CallReply(*FROM, 4, 0, b"response"),
     frames.ConditionQuery(*FROM),
-    frames.Condition(*FROM, 12, True),
+    frames.ConditionReply(*FROM, 12, True),
     frames.SnapshotMeta(*FROM, b"{}"),
     frames.SnapshotChunk(*FROM, 1 << 40, 0xFFFFFFFF, b"data"),
     frames.SnapshotAck(*FROM, 1 << 40),

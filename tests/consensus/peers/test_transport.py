@@ -22,7 +22,7 @@ import pytest
 from harness.deadlines import until
 from harness.tls.authority import DAY, Authority
 from quorate.consensus.members.membership import Member, Membership
-from quorate.consensus.peers.connections import Refused, dial, listen, read_head
+from quorate.consensus.peers.connections import DialRefused, dial, listen, read_head
 from quorate.consensus.peers.frames import PeerMessage
 from quorate.consensus.peers.handshake import Hello, answer, pack_hello, pack_response, parse_hello, parse_request
 from quorate.consensus.peers.port import Handlers, PeerPort
@@ -364,7 +364,7 @@ def test_a_member_dials_from_its_configured_address() -> None:
         thread = threading.Thread(target=answer)
         thread.start()
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-        with pytest.raises(Refused):
+        with pytest.raises(DialRefused):
             dial(url, Hello("urgent", 1, 2, 3), lambda: None, lambda *_: None, 10.0, "127.0.0.2")  # type: ignore[arg-type,return-value]
         thread.join()
     assert seen == ["127.0.0.2"]

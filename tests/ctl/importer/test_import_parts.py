@@ -18,7 +18,7 @@ from quorate.client.methods import A, Method, Q
 from quorate.client.txn import put
 from quorate.ctl.failures import Failure
 from quorate.ctl.importer import progress_mark
-from quorate.ctl.importer.keys import BATCH_BYTES, Change, Keys, differences, slices
+from quorate.ctl.importer.keys import BATCH_BYTES, KeyCopier, WantedKey, differences, slices
 from quorate.ctl.importer.progress_mark import Destination, Mark, Phase, Side, anew
 from quorate.proto.kv_pb2 import Event, KeyValue
 
@@ -38,14 +38,14 @@ def test_only_differences_are_written_and_extra_keys_are_deleted() -> None:
         pair(b"c", b"x"),
         pair(progress_mark.KEY, b"mark"),
     ]
-    expected = [Change(b"0", None), Change(b"b", b"2"), Change(b"c", b"3"), Change(b"d", b"4")]
+    expected = [WantedKey(b"0", None), WantedKey(b"b", b"2"), WantedKey(b"c", b"3"), WantedKey(b"d", b"4")]
     assert expected == differences(ours, theirs)
 
 
 def test_transactions_are_limited_in_operations_and_bytes() -> None:
-    changes = [Change(b"%d" % number, b"v") for number in range(10)]
+    changes = [WantedKey(b"%d" % number, b"v") for number in range(10)]
     assert [3, 3, 3, 1] == [len(some) for some in slices(changes, 3)]
-    large = [Change(b"a", b"x" * BATCH_BYTES), Change(b"b", b""), Change(b"c", b"")]
+    large = [WantedKey(b"a", b"x" * BATCH_BYTES), WantedKey(b"b", b""), WantedKey(b"c", b"")]
     assert [1, 2] == [len(some) for some in slices(large, 100)]
     assert [] == list(slices([], 3))
 
@@ -115,7 +115,7 @@ def test_changes_are_grouped_by_revision(cluster: Cluster) -> None:
     def steps(events: list[Event], begin: Mark = START) -> list[tuple[int, int, int]]:
         destination = Written()
         destination.mark = begin
-        asyncio.run(Keys(cast(Side, None), destination, 5).apply(events))
+        asyncio.run(KeyCopier(cast(Side, None), destination, 5).apply(events))
         return destination.steps
 
     few = [event(11, b"a"), event(12, b"b"), event(12, b"c")]

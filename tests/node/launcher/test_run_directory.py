@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate.node.launcher import run_directory
-from quorate.node.launcher.run_directory import Locked
+from quorate.node.launcher.run_directory import DirectoryLocked
 
 NAME = "quorate-0-0123456789ab"
 ROUNDS = 150
@@ -22,7 +22,7 @@ def anything(_found: os.stat_result) -> None:
 def test_a_directory_has_one_owner_and_is_removed_after_use(tmp_path: Path) -> None:
     path = tmp_path / NAME
     lock = run_directory.acquire(path, anything)
-    with pytest.raises(Locked):
+    with pytest.raises(DirectoryLocked):
         run_directory.acquire(path, anything)
     for name in ("api.0.sock", "storage.log.1", "more.log"):
         (path / name).touch()
@@ -75,7 +75,7 @@ def test_a_lock_on_a_removed_file_does_not_count(tmp_path: Path, monkeypatch: py
     monkeypatch.setattr(fcntl, "flock", late)
     second = run_directory.acquire(path, anything)
     assert os.path.samestat(os.fstat(second), (path / "lock").stat())
-    with pytest.raises(Locked):
+    with pytest.raises(DirectoryLocked):
         run_directory.acquire(path, anything)
     run_directory.release(path, second)
     assert list(tmp_path.iterdir()) == []
@@ -97,7 +97,7 @@ def own_and_leave(path: Path) -> None:
     while owned < ROUNDS:
         try:
             lock = run_directory.acquire(path, anything)
-        except Locked:
+        except DirectoryLocked:
             continue
         (path / "config.json").touch(exist_ok=False)
         (path / "config.json").unlink()

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.node.settings import sources, validation
-from quorate.node.settings.collected import Settings
+from quorate.node.settings.collected import CollectedSettings
 from quorate.node.settings.config import Config, Quorate
 from quorate.node.settings.flags import FLAGS, NAMES, parse_arguments
 from quorate.node.settings.sources import CONFLICT, Conflict
@@ -17,7 +17,7 @@ LOCAL = "http://127.0.0.1:%d"
 PAIR = "a=http://127.0.0.1:1,b=http://127.0.0.1:2"
 
 
-def gather(*arguments: str, **environment: str) -> Settings:
+def gather(*arguments: str, **environment: str) -> CollectedSettings:
     return sources.gather(parse_arguments(list(arguments)), environment)
 
 
@@ -27,7 +27,7 @@ def from_file(tmp_path: Path, text: str) -> Config:
     return gather("--config-file", str(path)).config()
 
 
-def messages(found: Settings, level: str) -> list[str]:
+def messages(found: CollectedSettings, level: str) -> list[str]:
     return [note.message for note in found.notes if note.level == level]
 
 

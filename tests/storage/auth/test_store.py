@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.storage.auth.access import Access
-from quorate.storage.auth.store import AuthStore, Change
+from quorate.storage.auth.store import AuthStore, RowChange
 from quorate.wire import errors
 from quorate.wire.identity import Caller, Credentials, TokenGrant
 from quorate.wire.messages import Op
@@ -232,7 +232,7 @@ def test_a_token_is_valid_until_it_is_unused_for_its_time_to_live(store: AuthSto
     assert at(store, "alice") == store.caller_of(token, 2 * TTL_MS - 2)
     fails(errors.INVALID_AUTH_TOKEN, lambda: store.caller_of(token, 4 * TTL_MS))
     store.forget_expired_tokens(4 * TTL_MS)
-    assert Change("token", token, None) == store.changes[-1]
+    assert RowChange("token", token, None) == store.changes[-1]
 
 
 def test_tokens_end_with_the_password_the_user_and_auth(store: AuthStore) -> None:
@@ -273,7 +273,7 @@ def test_a_restart_restores_users_roles_tokens_and_revision(store: AuthStore) ->
         else:
             rows[table, name] = value
     again = AuthStore(TTL_MS)
-    again.load((Change(table, name, value) for (table, name), value in rows.items()), 0)
+    again.load((RowChange(table, name, value) for (table, name), value in rows.items()), 0)
     assert store.revision == again.revision
     assert again.enabled
     assert at(store, "alice") == again.caller_of(token, 1)

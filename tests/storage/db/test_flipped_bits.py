@@ -13,7 +13,7 @@ from quorate.proto import rpc_pb2
 from quorate.storage.backup import restoration
 from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
-from quorate.storage.mvcc.events import History
+from quorate.storage.mvcc.events import EventRead
 from quorate.wire.watching import HistoryRead
 from tests.storage.member import Member
 
@@ -37,7 +37,7 @@ READS: list[Callable[[Member], Any]] = [
     lambda member: member.range(b"k", b"l"),
     lambda member: member.range(b"k5", revision=8),
     lambda member: member.put(b"k5", b"new", prev_kv=True),
-    lambda member: History(member.state.store, HistoryRead(1, 2, 11, 100, 1 << 20, False, b"k", b"l")).read(),
+    lambda member: EventRead(member.state.store, HistoryRead(1, 2, 11, 100, 1 << 20, False, b"k", b"l")).read(),
 ]
 
 

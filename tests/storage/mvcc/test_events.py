@@ -7,7 +7,7 @@ import pytest
 from quorate.proto import kv_pb2, rpc_pb2
 from quorate.storage.db.database import Row, checked
 from quorate.storage.mvcc import events
-from quorate.storage.mvcc.events import History, pack_events
+from quorate.storage.mvcc.events import EventRead, pack_events
 from quorate.wire.messages import EVENTS, Op, pack_command
 from quorate.wire.watching import HISTORY, HistoryRead, changes_of
 from tests.storage.member import Member
@@ -24,7 +24,7 @@ def put_and_delete(key: bytes) -> rpc_pb2.TxnRequest:
 
 
 def caught_up(member: Member) -> Seen:
-    history = History(member.state.store, HistoryRead(1, 2, 99, 100, 1 << 20, True, b"k", b""))
+    history = EventRead(member.state.store, HistoryRead(1, 2, 99, 100, 1 << 20, True, b"k", b""))
     member.state.commit()
     body = history.read()
     return [shown(change) for change in changes_of(body, HISTORY.size, HISTORY.unpack_from(body)[-1])]
@@ -89,7 +89,7 @@ def test_a_slice_of_history_reads_only_the_rows_that_it_returns(member, monkeypa
     first, slice_revisions, slices = 2, 100, 0
     while first <= last:
         question = HistoryRead(1, first, last, slice_revisions, 1 << 20, False, b"k", b"l")
-        body = History(member.state.store, question).read()
+        body = EventRead(member.state.store, question).read()
         _, compacted, complete, count = HISTORY.unpack_from(body)
         assert (compacted, count) == (0, complete - first + 1)
         first, slices = complete + 1, slices + 1
@@ -111,7 +111,7 @@ def test_history_needs_no_reader_after_the_last_change_of_its_keys(member, range
     member.put(b"k")
     member.delete(b"k")
     member.put(b"other")
-    history = History(member.state.store, HistoryRead(1, first, 99, 100, 1 << 20, True, b"k", range_end))
+    history = EventRead(member.state.store, HistoryRead(1, first, 99, 100, 1 << 20, True, b"k", range_end))
     assert needs_reader == history.needs_reader
     member.state.commit()
     assert (1, 0, 4, max(0, 4 - first)) == HISTORY.unpack_from(history.read())

@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 
 from quorate.proto import kv_pb2, rpc_pb2
 from quorate.storage.mvcc import events, kvstore, ranges
-from quorate.storage.mvcc.events import History
+from quorate.storage.mvcc.events import EventRead
 from quorate.storage.reads import scans
 from quorate.wire import requests
 from quorate.wire.errors import CallFailed
@@ -216,7 +216,7 @@ class StoreMachine(RuleBasedStateMachine):
         found = []
         while first <= last:
             question = HistoryRead(5, first, last, most, 1 << 20, previous, key, end)
-            history = History(self.member.state.store, question)
+            history = EventRead(self.member.state.store, question)
             if history.needs_reader:
                 self.member.state.commit()
             body = history.read()

@@ -9,9 +9,9 @@ import pytest
 
 from quorate.storage.db import schema
 from quorate.storage.v2.events import EVENTS_MAX
-from quorate.storage.v2.store import FIRST_INDEX, Store
+from quorate.storage.v2.store import FIRST_INDEX, V2Tree
 from quorate.wire.messages import Op
-from quorate.wire.v2 import KEYS, Ecode, Event, Method, Request, V2Error, Wait, unpack_answer
+from quorate.wire.v2 import KEYS, Ecode, Event, Method, V2Error, V2Request, Wait, unpack_answer
 from tests.storage.member import Member
 from tests.storage.v2.members import NOON_NS, SECOND_NS, member_of
 
@@ -26,7 +26,7 @@ class Twin:
         self.nodes: dict[str, list[Any]] = {"": [None, 0, 0, 0]}
         self.index = FIRST_INDEX
 
-    def do(self, request: Request) -> None:
+    def do(self, request: V2Request) -> None:
         """Carry out a change. V2Error with the right code, and nothing else in it."""
         key = request.path.decode().removeprefix("/1")
         if request.method == Method.DELETE:
@@ -49,7 +49,7 @@ class Twin:
         for each in above:
             self.nodes.setdefault(each, [None, self.index + 1, self.index + 1, 0])
 
-    def create(self, key: str, request: Request) -> None:
+    def create(self, key: str, request: V2Request) -> None:
         if not key:
             raise V2Error(Ecode.ROOT_READ_ONLY)
         self.parent(key)
@@ -57,7 +57,7 @@ class Twin:
             raise V2Error(Ecode.NODE_EXIST)
         self.put(key, request)
 
-    def set(self, key: str, request: Request) -> None:
+    def set(self, key: str, request: V2Request) -> None:
         if not key:
             raise V2Error(Ecode.ROOT_READ_ONLY)
         self.parent(key)
@@ -65,11 +65,11 @@ class Twin:
             raise V2Error(Ecode.NOT_FILE)
         self.put(key, request)
 
-    def put(self, key: str, request: Request) -> None:
+    def put(self, key: str, request: V2Request) -> None:
         self.index += 1
         self.nodes[key] = [None if request.is_dir else request.value, self.index, self.index, self.end(request)]
 
-    def change(self, key: str, request: Request) -> None:
+    def change(self, key: str, request: V2Request) -> None:
         if not key:
             raise V2Error(Ecode.ROOT_READ_ONLY)
         node = self.found(key)
@@ -82,7 +82,7 @@ class Twin:
             node[0], node[2] = request.value, self.index
         node[3] = self.end(request)
 
-    def delete(self, key: str, request: Request) -> None:
+    def delete(self, key: str, request: V2Request) -> None:
         compares = bool(request.prev_value or request.prev_index)
         if not key and not compares:
             raise V2Error(Ecode.ROOT_READ_ONLY)
@@ -117,12 +117,12 @@ class Twin:
             self.remove(due[0][1])
 
     @staticmethod
-    def compare(node: list[Any], request: Request) -> None:
+    def compare(node: list[Any], request: V2Request) -> None:
         if request.prev_value not in (b"", node[0]) or request.prev_index not in (0, node[2]):
             raise V2Error(Ecode.TEST_FAILED)
 
     @staticmethod
-    def end(request: Request) -> int:
+    def end(request: V2Request) -> int:
         return 0 if request.ttl is None else request.time_ns + request.ttl * SECOND_NS
 
     def content(self) -> dict[str, tuple[Any, ...]]:
@@ -140,9 +140,9 @@ def content(node: dict[str, Any]) -> dict[str, tuple[Any, ...]]:
     return found
 
 
-def random_request(dice: random.Random, now_ns: int, index: int) -> Request:
+def random_request(dice: random.Random, now_ns: int, index: int) -> V2Request:
     path = KEYS + b"".join(b"/" + dice.choice(NAMES).encode() for _ in range(dice.choice((0, 1, 1, 2, 2, 3))))
-    return Request(
+    return V2Request(
         dice.choice((Method.PUT, Method.PUT, Method.PUT, Method.POST, Method.DELETE)),
         path,
         dice.choice((b"", b"1", b"2")),
@@ -165,7 +165,7 @@ def outcome(change: Any) -> int:
 
 
 def listing(member: Member) -> dict[str, tuple[Any, ...]]:
-    read = Request(Method.GET, KEYS, recursive=True, time_ns=NOON_NS)
+    read = V2Request(Method.GET, KEYS, recursive=True, time_ns=NOON_NS)
     return content(unpack_answer(member.ask(Op.V2, read.pack())).node)
 
 
@@ -181,7 +181,7 @@ def test_the_store_does_what_its_twin_does(seed: int, tmp_path: Path) -> None:
         assert expected == outcome(lambda: unpack_answer(member.apply(Op.V2, request.pack()))), where  # noqa: B023
         if dice.random() < 0.1:
             twin.expire(now_ns)
-            member.apply(Op.V2, Request(Method.SYNC, b"", time_ns=now_ns).pack())
+            member.apply(Op.V2, V2Request(Method.SYNC, b"", time_ns=now_ns).pack())
         if dice.random() < 0.1:
             member.state.commit()
         if dice.random() < 0.05:
@@ -191,14 +191,14 @@ def test_the_store_does_what_its_twin_does(seed: int, tmp_path: Path) -> None:
     member.close()
 
 
-def done(store: Store[int], method: Method, key: str, **fields: Any) -> Event:
-    return store.do(Request(method, KEYS + key.encode(), time_ns=NOON_NS, **fields))
+def done(store: V2Tree[int], method: Method, key: str, **fields: Any) -> Event:
+    return store.do(V2Request(method, KEYS + key.encode(), time_ns=NOON_NS, **fields))
 
 
 def test_history_and_times_to_live_survive_a_restart(tmp_path: Path) -> None:
     member = member_of(tmp_path / "db")
     for number in range(EVENTS_MAX + 5):
-        member.apply(Op.V2, Request(Method.PUT, b"/1/a", b"%d" % number, ttl=60, time_ns=NOON_NS).pack())
+        member.apply(Op.V2, V2Request(Method.PUT, b"/1/a", b"%d" % number, ttl=60, time_ns=NOON_NS).pack())
     member.state.commit()
     before = member.state.v2.history.since(0)
     member.restart()
@@ -215,7 +215,7 @@ def test_history_and_times_to_live_survive_a_restart(tmp_path: Path) -> None:
 
 def test_a_damaged_row_is_noticed(tmp_path: Path) -> None:
     member = member_of(tmp_path / "db")
-    member.apply(Op.V2, Request(Method.PUT, b"/1/a", b"v").pack())
+    member.apply(Op.V2, V2Request(Method.PUT, b"/1/a", b"v").pack())
     member.state.commit()
     member.state.database.connection.execute("UPDATE v2_node SET value = x'00'")
     with pytest.raises(schema.DamagedDatabase):
@@ -225,7 +225,7 @@ def test_a_damaged_row_is_noticed(tmp_path: Path) -> None:
 def test_keys_that_expire_at_once_go_in_the_order_of_their_paths() -> None:
     orders = []
     for keys in ("abc", "cba"):
-        store: Store[int] = Store()
+        store: V2Tree[int] = V2Tree()
         for key in keys:
             done(store, Method.PUT, f"/{key}", ttl=1)
         store.expire(NOON_NS + SECOND_NS)
@@ -234,16 +234,16 @@ def test_keys_that_expire_at_once_go_in_the_order_of_their_paths() -> None:
 
 
 def test_a_key_that_is_refreshed_often_takes_no_more_memory() -> None:
-    store: Store[int] = Store()
+    store: V2Tree[int] = V2Tree()
     for second in range(5_000):
-        store.do(Request(Method.PUT, b"/1/a", ttl=10, time_ns=NOON_NS + second * SECOND_NS))
+        store.do(V2Request(Method.PUT, b"/1/a", ttl=10, time_ns=NOON_NS + second * SECOND_NS))
     assert len(store.expiry) == 1
     assert len(store.expiry._heap) < 2_000
     assert json.loads(store.statistics.text())["setsSuccess"] == 5_000
 
 
 def test_removing_a_large_directory_tells_only_those_who_wait_for_something_that_was_there() -> None:
-    store: Store[str] = Store()
+    store: V2Tree[str] = V2Tree()
     for number in range(3):
         done(store, Method.PUT, f"/d/{number}")  # type: ignore[arg-type]
     for name, path, recursive in (("there", "/d/1", False), ("missing", "/d/9", False), ("above", "/", True)):
@@ -254,7 +254,7 @@ def test_removing_a_large_directory_tells_only_those_who_wait_for_something_that
 
 
 def test_a_wait_is_answered_after_a_while_so_that_nobody_waits_for_a_client_that_left() -> None:
-    store: Store[str] = Store()
+    store: V2Tree[str] = V2Tree()
     store.waits.ready(100.0)
     store.waits.add("client", Wait(b"/1/a", False, 4, 3))
     done(store, Method.PUT, "/b")  # type: ignore[arg-type]

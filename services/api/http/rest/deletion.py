@@ -7,7 +7,7 @@ from typing import Final
 from quorate.api.http.rest.models import Deleted, Named
 from quorate.api.http.rest.names import text_of
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.store import Store
+from quorate.api.http.rest.store import RestStore
 from quorate.keyfiles.writing import field_of
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.errors import CallFailed, Code
@@ -16,7 +16,7 @@ from quorate.wire.ranges import prefix_end
 SHOWN: Final = 10
 
 
-async def preview(store: Store, prefix: bytes) -> Deleted:
+async def preview(store: RestStore, prefix: bytes) -> Deleted:
     """The number of keys that would be deleted, and the first of them."""
     wanted = rpc.RangeRequest(key=prefix, range_end=prefix_end(prefix), limit=SHOWN, keys_only=True)
     found = await store.range(wanted)
@@ -24,7 +24,7 @@ async def preview(store: Store, prefix: bytes) -> Deleted:
     return Deleted(deleted=found.count, revision=found.header.revision, keys=keys)
 
 
-async def delete_prefix(store: Store, prefix: bytes, expect: int | None) -> Deleted:
+async def delete_prefix(store: RestStore, prefix: bytes, expect: int | None) -> Deleted:
     """Delete all keys with this prefix. Raises Problem if their number is not `expect`."""
     delete = rpc.DeleteRangeRequest(key=prefix, range_end=prefix_end(prefix))
     if expect is None:
@@ -48,7 +48,7 @@ async def delete_prefix(store: Store, prefix: bytes, expect: int | None) -> Dele
     return Deleted(deleted=answer.responses[0].response_delete_range.deleted, revision=answer.header.revision)
 
 
-async def _refuse_neighbours(store: Store, prefix: bytes) -> None:
+async def _refuse_neighbours(store: RestStore, prefix: bytes) -> None:
     """Raise Problem if the prefix is the name of a folder, and keys outside the folder begin with it too."""
     if prefix.endswith(b"/"):
         return

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
 
-from quorate.api.calls.dispatch import Calls, Context, Route
+from quorate.api.calls.dispatch import Context, NodeCalls, Route
 from quorate.api.calls.protocols import Done, Metadata, awaited
 from quorate.proto import explore_pb2 as explore
 from quorate.wire import errors
@@ -24,7 +24,7 @@ TRIES: Final = 2  # users or roles may change while a question is in transit
 class RingExplorer:
     """Sends questions to storage over the ring."""
 
-    def __init__(self, ring: Ring, calls: Calls) -> None:
+    def __init__(self, ring: Ring, calls: NodeCalls) -> None:
         self._ring = ring
         self._calls = calls
 

@@ -7,7 +7,7 @@ and without their values, and counted here.
 from contextlib import aclosing
 
 from quorate.api.http.rest.budget import json_bytes
-from quorate.api.http.rest.store import Store, common, readable_parts
+from quorate.api.http.rest.store import RestStore, common, readable_parts
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -47,12 +47,12 @@ class Folders:
         return True
 
 
-async def tree(store: Store, question: explore.Tree, revision: int) -> explore.Answer:
+async def tree(store: RestStore, question: explore.Tree, revision: int) -> explore.Answer:
     """The answer to a question for the tree, as of a revision. The caller sees only keys that it may read."""
     return await _recent_tree(store, question, revision) or await _counted_tree(store, question, revision)
 
 
-async def _recent_tree(store: Store, question: explore.Tree, revision: int) -> explore.Answer | None:
+async def _recent_tree(store: RestStore, question: explore.Tree, revision: int) -> explore.Answer | None:
     """The answer of storage; None if the revision is too old for that."""
     wanted = explore.PastTree(tree=question, revision=revision)
     children: list[explore.Child] = []
@@ -68,7 +68,7 @@ async def _recent_tree(store: Store, question: explore.Tree, revision: int) -> e
             return answer
 
 
-async def _counted_tree(store: Store, question: explore.Tree, revision: int) -> explore.Answer:
+async def _counted_tree(store: RestStore, question: explore.Tree, revision: int) -> explore.Answer:
     rights = await store.explore(rights=explore.Rights())
     if revision > rights.revision:
         raise CallFailed(errors.FUTURE_REV)

@@ -51,7 +51,7 @@ async def report(config: Config, member_id: str, url: str) -> Report | None:
     return found if found.id == member_id else None
 
 
-async def examine(config: Config, url: str, token: str, is_secure: bool) -> survey.Report | Failure:
+async def examine(config: Config, url: str, token: str, is_secure: bool) -> survey.MemberAnswers | Failure:
     """The state of the member at a client URL, or the reason why it gave none.
 
     This member's certificate is never sent, because it may name a user. A token that `is_secure` stays encrypted.
@@ -67,7 +67,7 @@ async def examine(config: Config, url: str, token: str, is_secure: bool) -> surv
 
 
 class _ClientPort:
-    """Requests to another member (`survey.Source`)."""
+    """Requests to another member (`survey.MemberPort`)."""
 
     def __init__(self, config: Config, url: str, token: str) -> None:
         self._config = config

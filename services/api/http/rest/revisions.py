@@ -9,7 +9,7 @@ from pydantic import Field, PlainValidator, TypeAdapter, WithJsonSchema
 
 from quorate.api.http.rest.names import REVISION_MAX
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.store import Store
+from quorate.api.http.rest.store import RestStore
 from quorate.node import times
 from quorate.proto import explore_pb2 as explore
 from quorate.wire.errors import Code
@@ -49,7 +49,7 @@ class Found(NamedTuple):
     instant: datetime
 
 
-async def resolve(store: Store, name: str, point: int | str) -> int:
+async def resolve(store: RestStore, name: str, point: int | str) -> int:
     """The revision that the parameter `name` stands for. A time without a zone is in UTC. Raises CallFailed."""
     if isinstance(point, int):
         return point
@@ -58,14 +58,14 @@ async def resolve(store: Store, name: str, point: int | str) -> int:
     return found.revision
 
 
-async def resolve_for_write(store: Store, name: str, point: int | str) -> int:
+async def resolve_for_write(store: RestStore, name: str, point: int | str) -> int:
     """As `resolve`, but without a default zone: the caller would learn of a wrong one only after the change."""
     if isinstance(point, str) and times.needs_zone(point):
         raise bad_time(name, f"{point!r} needs its time zone here: add UTC, an offset or a name like Europe/Berlin")
     return await resolve(store, name, point)
 
 
-async def find(store: Store, name: str, text: str, zone: tzinfo) -> Found:
+async def find(store: RestStore, name: str, text: str, zone: tzinfo) -> Found:
     """The revision at a time, by this member's clock. Raises CallFailed unless there is exactly one."""
     try:
         instant = times.parse(_LOST_PLUS.sub(r"\1+\2", text), datetime.now(UTC), zone).replace(microsecond=0)

@@ -27,7 +27,7 @@ from quorate.api.http.rest import json_text, models, problems
 from quorate.api.http.rest.budget import PAUSE_S, SMALL_BYTES, Budget, Memory
 from quorate.api.http.rest.conditions import ANY, WEAK, Conditions
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.store import Services, Store
+from quorate.api.http.rest.store import RestStore, Services
 from quorate.wire.errors import CallFailed, Code
 
 FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
@@ -285,7 +285,7 @@ async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: b
             Code.INVALID_ARGUMENT, "DELETE has no body: give parameters in the query; nothing was deleted"
         )
     if is_json and body:
-        await check_json(body, Store(services, request))
+        await check_json(body, RestStore(services, request))
     headers = request.scope["headers"]
     if (b"content-type", FORM) in headers and "origin" not in request.headers:
         headers = [(b"content-type", b"application/json"), *(each for each in headers if each[0] != b"content-type")]
@@ -296,7 +296,7 @@ async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: b
     return Request({**request.scope, "headers": headers}, replay)
 
 
-async def check_json(body: bytes, store: Store) -> None:
+async def check_json(body: bytes, store: RestStore) -> None:
     """Raise CallFailed unless the body is JSON within the limits. A large one is parsed only after a login."""
     is_large = len(body) > SMALL_BYTES
     if is_large:

@@ -85,7 +85,7 @@ class Services:
     turns: defaultdict[str, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
 
 
-class Store:
+class RestStore:
     """Calls with the identity and the budget of one HTTP request. Each raises CallFailed on an error."""
 
     def __init__(self, services: Services, request: Request) -> None:
@@ -290,16 +290,16 @@ def common(one: tuple[bytes, bytes], other: tuple[bytes, bytes]) -> tuple[bytes,
     return (first, end) if end == OPEN_END or first < end else None
 
 
-async def _store(request: Request) -> Store:
+async def _store(request: Request) -> RestStore:
     services: Services = request.app.state.services
-    return Store(services, request)
+    return RestStore(services, request)
 
 
-async def _writing_store(request: Request) -> Store:
+async def _writing_store(request: Request) -> RestStore:
     store = await _store(request)
     store.check_writing()
     return store
 
 
-Reader = Annotated[Store, Depends(_store)]
-Writer = Annotated[Store, Depends(_writing_store)]  # rejects browsers if the console may only read
+Reader = Annotated[RestStore, Depends(_store)]
+Writer = Annotated[RestStore, Depends(_writing_store)]  # rejects browsers if the console may only read

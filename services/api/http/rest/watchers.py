@@ -10,7 +10,7 @@ from typing import Final, Self
 
 from quorate.api.calls.protocols import CallStream
 from quorate.api.http.rest.problems import Problem
-from quorate.api.http.rest.store import Store
+from quorate.api.http.rest.store import RestStore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -24,7 +24,7 @@ RETRY_S: Final = 0.1  # a watcher that is catching up does not answer a progress
 class Watcher:
     """`async with Watcher(store, request, news) as watcher: response = await watcher.next(timeout_s)`."""
 
-    def __init__(self, store: Store, create: rpc.WatchCreateRequest, news: asyncio.Event) -> None:
+    def __init__(self, store: RestStore, create: rpc.WatchCreateRequest, news: asyncio.Event) -> None:
         self.since = create.start_revision - 1  # once it is registered: changes after this revision follow
         self._store = store
         self._create = create
@@ -170,7 +170,7 @@ class Merged:
 
 
 @asynccontextmanager
-async def watching(store: Store, requests: list[rpc.WatchCreateRequest]) -> AsyncIterator[Watcher | Merged]:
+async def watching(store: RestStore, requests: list[rpc.WatchCreateRequest]) -> AsyncIterator[Watcher | Merged]:
     """Watch these ranges. All begin at the revision of the first."""
     news = asyncio.Event()
     async with AsyncExitStack() as stack:

@@ -7,7 +7,7 @@ from base64 import b64decode
 from contextlib import suppress
 from typing import Final
 
-from quorate.api.http.v2.answers import Refused, Request
+from quorate.api.http.v2.answers import V2HttpRequest, V2Refused
 from quorate.api.http.v2.rights import GUEST, ROOT, User
 from quorate.api.http.v2.users import Users
 
@@ -21,12 +21,12 @@ class Access:
     def __init__(self, users: Users) -> None:
         self._users = users
 
-    async def check_root(self, request: Request) -> None:
-        """Raises Refused unless the client may manage members and users."""
+    async def check_root(self, request: V2HttpRequest) -> None:
+        """Raises V2Refused unless the client may manage members and users."""
         if await self._users.are_enabled():
             user = await self._client(request.authorization, request.common_name)
             if user is None or ROOT not in (user.roles or ()):
-                raise Refused(401, "Insufficient credentials")
+                raise V2Refused(401, "Insufficient credentials")
 
     async def may(self, method: str, key: str, is_recursive: bool, authorization: str, common_name: str) -> bool:
         """Whether a client may touch a key of /v2/keys, with `is_recursive` also everything below it."""
@@ -38,7 +38,7 @@ class Access:
                 return False
             user, is_recursive = User("", roles=[GUEST]), False  # etcd asks for no more of a guest
         for name in user.roles or ():
-            with suppress(Refused):  # a role that is gone permits nothing
+            with suppress(V2Refused):  # a role that is gone permits nothing
                 if (await self._users.role(name)).permits(key, method not in READING, is_recursive):
                     return True
         return False
@@ -48,7 +48,7 @@ class Access:
         name, password = _credentials(authorization) if authorization else (common_name, "")
         if not name:
             return None
-        with suppress(Refused):
+        with suppress(V2Refused):
             user = await self._users.user(name)
             if not authorization or await self._users.matches(user, password):
                 return user

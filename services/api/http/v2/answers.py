@@ -12,7 +12,7 @@ JSON: Final[Header] = (b"content-type", b"application/json")
 PLAIN: Final[Header] = (b"content-type", b"text/plain; charset=utf-8")
 
 
-class Request(NamedTuple):
+class V2HttpRequest(NamedTuple):
     """A request whose path is clean and decoded. Undecodable octets in it are surrogates."""
 
     method: str
@@ -31,20 +31,20 @@ class Answer(NamedTuple):
     body: bytes = b""
 
 
-Page = Callable[[Request], Awaitable[Answer]]
+Page = Callable[[V2HttpRequest], Awaitable[Answer]]
 
 
 class GuardedPage(Protocol):
     """A page that first decides whether it answers a client."""
 
-    async def admit(self, request: Request) -> Answer | None:
-        """An answer if the request goes no further. Raises Refused and V2Error."""
+    async def admit(self, request: V2HttpRequest) -> Answer | None:
+        """An answer if the request goes no further. Raises V2Refused and V2Error."""
 
-    async def answer(self, request: Request) -> Answer:
-        """Raises Refused, V2Error and CallFailed."""
+    async def answer(self, request: V2HttpRequest) -> Answer:
+        """Raises V2Refused, V2Error and CallFailed."""
 
 
-class Refused(Exception):
+class V2Refused(Exception):
     """The request is answered with this status and message."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -61,7 +61,7 @@ def document(value: Any, status: int = 200) -> Answer:
     return Answer(status, (JSON,), f"{go_json.dumps(value)}\n".encode())
 
 
-def refusal(refused: Refused) -> Answer:
+def refusal(refused: V2Refused) -> Answer:
     """The answer to a request that was refused."""
     return Answer(refused.status, (JSON,), go_json.dumps({"message": refused.message}).encode())
 

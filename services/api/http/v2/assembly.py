@@ -6,15 +6,15 @@ import json
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from quorate.api.calls.dispatch import CallLimits, Calls
+from quorate.api.calls.dispatch import CallLimits, NodeCalls
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
 from quorate.api.credentials.passwords import Passwords
 from quorate.api.http.v2.access import Access
 from quorate.api.http.v2.answers import GuardedPage, Page
-from quorate.api.http.v2.auth import Auth
+from quorate.api.http.v2.auth import AuthPages
 from quorate.api.http.v2.emulation import StoreOverV3
-from quorate.api.http.v2.keys import Keys
+from quorate.api.http.v2.keys import KeysApp
 from quorate.api.http.v2.members import Members
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
@@ -29,7 +29,7 @@ from quorate.wire.v2 import V2Error
 BCRYPT_COST: Final = 10  # etcd's v2 API does not follow --bcrypt-cost
 
 
-def make_v2(config: Config, ring: Ring, calls: Calls, node: ThisNode) -> V2Api:
+def make_v2(config: Config, ring: Ring, calls: NodeCalls, node: ThisNode) -> V2Api:
     """The application for /v2."""
     store = _store(config, ring, calls)
     calls.when_stopping.append(store.is_stopping.set)
@@ -37,7 +37,7 @@ def make_v2(config: Config, ring: Ring, calls: Calls, node: ThisNode) -> V2Api:
     users = Users(store.do, Passwords(BCRYPT_COST))
     access = Access(users)
     members = Members(member, calls, access)
-    auth = Auth(users, access)
+    auth = AuthPages(users, access)
     stats = Stats(member, store.stats)
     pages: dict[str, Page] = {
         "/v2/machines": members.machines,
@@ -54,11 +54,11 @@ def make_v2(config: Config, ring: Ring, calls: Calls, node: ThisNode) -> V2Api:
         "/v2/auth/users": auth,
         "/v2/auth/users/": auth,
     }
-    keys = Keys(store, access, member.cluster_id)
+    keys = KeysApp(store, access, member.cluster_id)
     return V2Api(keys, pages, guarded, member.cluster_id, config.max_request_bytes)
 
 
-async def is_open(config: Config, ring: Ring, calls: Calls) -> bool:
+async def is_open(config: Config, ring: Ring, calls: NodeCalls) -> bool:
     """Whether a client without a login may write keys at the top of /v2/keys. Raises CallFailed."""
     if config.v2v3_prefix:  # its calls go through the v3 API, which checks them
         return False
@@ -69,14 +69,14 @@ async def is_open(config: Config, ring: Ring, calls: Calls) -> bool:
         raise CallFailed.of(Code.UNAVAILABLE, str(error)) from error
 
 
-def _store(config: Config, ring: Ring, calls: Calls) -> V2Store | StoreOverV3:
+def _store(config: Config, ring: Ring, calls: NodeCalls) -> V2Store | StoreOverV3:
     if config.v2v3_prefix:
         return StoreOverV3(calls, config.v2v3_prefix)
     return V2Store(ring, CallLimits(config.max_request_bytes, config.max_txn_ops))
 
 
 class ThisMember:
-    """Implements `members.Cluster` and `stats.Figures` of the v2 API."""
+    """Implements `members.ClusterView` and `stats.Figures` of the v2 API."""
 
     def __init__(self, ring: Ring, node: ThisNode, name: str) -> None:
         self.name = name

@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from quorate.api.http.v2.access import Access
-from quorate.api.http.v2.answers import JSON, Answer, Refused, Request, document, wrong_method
-from quorate.api.http.v2.rights import Role, User
+from quorate.api.http.v2.answers import JSON, Answer, V2HttpRequest, V2Refused, document, wrong_method
+from quorate.api.http.v2.rights import User, V2Role
 from quorate.api.http.v2.users import Users
 
 PREFIX: Final = "/v2/auth/"
@@ -16,21 +16,21 @@ METHODS: Final = ("GET", "PUT", "DELETE")
 DONE: Final = Answer(200, (JSON,))
 ENABLE: Final = "enable"
 
-T = TypeVar("T", Role, User)
+T = TypeVar("T", V2Role, User)
 
 
-class Auth:
+class AuthPages:
     """The pages below /v2/auth."""
 
     def __init__(self, users: Users, access: Access) -> None:
         self._users = users
         self._access = access
 
-    async def admit(self, request: Request) -> Answer | None:
+    async def admit(self, request: V2HttpRequest) -> Answer | None:
         """Only root may see users and roles once they are enabled. Everybody may see whether they are."""
         kind, *names = _parts(request)
         if len(names) > 1:
-            raise Refused(400, "Invalid path")
+            raise V2Refused(400, "Invalid path")
         methods = METHODS if names or kind == ENABLE else ("GET",)
         if request.method not in methods:
             return wrong_method(methods)
@@ -38,7 +38,7 @@ class Auth:
             await self._access.check_root(request)
         return None
 
-    async def answer(self, request: Request) -> Answer:
+    async def answer(self, request: V2HttpRequest) -> Answer:
         kind, *names = _parts(request)
         match kind:
             case "users":
@@ -62,7 +62,7 @@ class Auth:
         found = [await self._with_roles(await self._users.user(name), skips_missing=True) for name in names]
         return document({"users": found or None})
 
-    async def _user(self, request: Request, name: str) -> Answer:
+    async def _user(self, request: V2HttpRequest, name: str) -> Answer:
         users = self._users
         if request.method == "GET":
             return document(await self._with_roles(await users.user(name), skips_missing=False))
@@ -73,7 +73,7 @@ class Auth:
         is_new = False
         if given.grant or given.revoke:
             if given.roles:
-                raise Refused(400, "User JSON contains both roles and grant/revoke")
+                raise V2Refused(400, "User JSON contains both roles and grant/revoke")
             user = await users.update_user(given)
         elif given.roles:
             user = await users.create_user(given)
@@ -82,10 +82,10 @@ class Auth:
         return document({"user": user.name, "roles": user.roles}, 201 if is_new else 200)
 
     async def _with_roles(self, user: User, skips_missing: bool) -> dict[str, Any]:
-        """A user with its roles written out. Raises Refused for a role that is gone, unless `skips_missing`."""
+        """A user with its roles written out. Raises V2Refused for a role that is gone, unless `skips_missing`."""
         roles = []
         for name in user.roles or ():
-            with suppress(*([Refused] if skips_missing else [])):
+            with suppress(*([V2Refused] if skips_missing else [])):
                 roles.append((await self._users.role(name)).document())
         return {"user": user.name, **({"roles": roles} if roles else {})}
 
@@ -95,33 +95,33 @@ class Auth:
         names = await self._users.roles()
         return document({"roles": [(await self._users.role(name)).document() for name in names]})
 
-    async def _role(self, request: Request, name: str) -> Answer:
+    async def _role(self, request: V2HttpRequest, name: str) -> Answer:
         users = self._users
         if request.method == "GET":
             return document((await users.role(name)).document())
         if request.method == "DELETE":
             await users.delete_role(name)
             return DONE
-        given = _parsed(request, name, "Role", Role.parse)
+        given = _parsed(request, name, "Role", V2Role.parse)
         if all(change is None or change.is_empty for change in (given.grant, given.revoke)):
             await users.create_role(given)
             return document(given.document(), 201)
         if not given.permissions.is_empty:
-            raise Refused(400, "Role JSON contains both permissions and grant/revoke")
+            raise V2Refused(400, "Role JSON contains both permissions and grant/revoke")
         return document((await users.update_role(given)).document())
 
 
-def _parsed(request: Request, name: str, kind: str, parse: Callable[[bytes], T]) -> T:
-    """The user or role in the body, which has to have the name in the path. Raises Refused."""
+def _parsed(request: V2HttpRequest, name: str, kind: str, parse: Callable[[bytes], T]) -> T:
+    """The user or role in the body, which has to have the name in the path. Raises V2Refused."""
     try:
         given = parse(request.body)
     except ValueError:
-        raise Refused(400, "Invalid JSON in request body.") from None
+        raise V2Refused(400, "Invalid JSON in request body.") from None
     if given.name != name:
-        raise Refused(400, f"{kind} JSON name does not match the name in the URL")
+        raise V2Refused(400, f"{kind} JSON name does not match the name in the URL")
     return given
 
 
-def _parts(request: Request) -> list[str]:
+def _parts(request: V2HttpRequest) -> list[str]:
     """The parts of the path after /v2/auth: `users`, `roles` or `enable`, then names."""
     return request.path.removeprefix(PREFIX).rstrip("/").split("/")

@@ -35,7 +35,7 @@ class StoreOverV3:
         self._prefix = prefix.encode()
         self.is_stopping = asyncio.Event()
 
-    async def do(self, request: v2.Request) -> Event:
+    async def do(self, request: v2.V2Request) -> Event:
         """Carry out a request. Raises V2Error."""
         request = request._replace(path=b"/" + b"/".join(name for name in request.path.split(b"/") if name))
         if request.method in (Method.GET, Method.QGET):
@@ -111,7 +111,7 @@ class StoreOverV3:
 
     # --- reading ---
 
-    async def _get(self, request: v2.Request) -> Event:
+    async def _get(self, request: v2.V2Request) -> Event:
         path = request.path
         ranges = (self._range(self._key(path)), self._range(self._key(path) + b"/"), self._range(*self._below(path)))
         response = await self._txn((), ranges)
@@ -145,7 +145,7 @@ class StoreOverV3:
 
     # --- writing ---
 
-    async def _put(self, request: v2.Request) -> Event | None:
+    async def _put(self, request: v2.V2Request) -> Event | None:
         """None if something changed meanwhile."""
         path = request.path
         above = [b"/".join(path.split(b"/")[:length]) for length in range(3, path.count(b"/") + 1)]
@@ -175,7 +175,7 @@ class StoreOverV3:
         new = KeyValue(key=puts[-2][0], value=puts[-2][1], create_revision=created, mod_revision=revision)
         return _event(action, response.header, self._node(new), self._node(old) if old is not None else None)
 
-    async def _delete(self, request: v2.Request) -> Event | None:
+    async def _delete(self, request: v2.V2Request) -> Event | None:
         """None if something changed meanwhile."""
         path, key = request.path, self._key(request.path)
         keys = (key, key + b"/")
@@ -249,7 +249,7 @@ class StoreOverV3:
 
 
 def _action(
-    request: v2.Request, path: bytes, old: KeyValue | None, is_directory: bool, header: rpc.ResponseHeader
+    request: v2.V2Request, path: bytes, old: KeyValue | None, is_directory: bool, header: rpc.ResponseHeader
 ) -> str:
     """The action of a PUT or POST. Raises V2Error if its conditions do not hold."""
     if request.method is Method.POST or request.prev_exist is False:

@@ -24,7 +24,7 @@ from quorate.api.http.v2.answers import JSON
 from quorate.api.http.v2.forms import METHODS_WITH_FORM, Form, form_of
 from quorate.api.http.v2.paths import KEYS as PREFIX
 from quorate.api.http.v2.paths import decoded_path
-from quorate.wire.v2 import KEYS, Ecode, Event, Method, Request, V2Error, Wait
+from quorate.wire.v2 import KEYS, Ecode, Event, Method, V2Error, V2Request, Wait
 
 METHODS: Final = ("HEAD", "GET", "PUT", "POST", "DELETE")
 FORM_BYTES_MAX: Final = 10 << 20  # Go's limit of a form
@@ -33,20 +33,20 @@ _WRITES: Final = {"PUT": Method.PUT, "POST": Method.POST, "DELETE": Method.DELET
 _WITHOUT_VALUE: Final = ("set", "compareAndSwap", "create", "update")  # what noValueOnSuccess concerns
 
 
-class Store(Protocol):
+class V2Calls(Protocol):
     """See `calls.v2.V2Store`."""
 
     is_stopping: asyncio.Event
 
-    async def do(self, request: Request) -> Event: ...
+    async def do(self, request: V2Request) -> Event: ...
 
     async def wait(self, wait: Wait) -> Event: ...
 
 
-class Keys:
+class KeysApp:
     """The ASGI application for /v2/keys and everything below it."""
 
-    def __init__(self, store: Store, access: Access, cluster_id: Callable[[], int]) -> None:
+    def __init__(self, store: V2Calls, access: Access, cluster_id: Callable[[], int]) -> None:
         self._store = store
         self._access = access
         self._cluster_id = cluster_id
@@ -129,7 +129,7 @@ async def _form(scope: Scope, receive: Receive) -> Form:
     return form_of(scope["method"], scope["headers"], body, scope["query_string"])
 
 
-def _request(method: str, path: bytes, form: Form) -> tuple[Request, Wait | None]:
+def _request(method: str, path: bytes, form: Form) -> tuple[V2Request, Wait | None]:
     """The request of a form, checked in etcd's order. The Wait is there if the client waits for events."""
     prev_index = form.number(b"prevIndex", Ecode.INDEX_NAN)
     wait_index = form.number(b"waitIndex", Ecode.INDEX_NAN)
@@ -148,7 +148,7 @@ def _request(method: str, path: bytes, form: Form) -> tuple[Request, Wait | None
         raise V2Error(Ecode.REFRESH_VALUE, b"A value was provided on a refresh")
     if refresh and ttl is None:
         raise V2Error(Ecode.REFRESH_TTL_REQUIRED, b"No TTL value set")
-    request = Request(
+    request = V2Request(
         _WRITES.get(method) or (Method.QGET if has_quorum and method == "GET" else Method.GET),
         KEYS + path.rstrip(b"/"),
         form.text(b"value"),

@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 from quorate.api.calls.protocols import NO_METADATA, UnaryCalls, call
 from quorate.api.http.v2 import bodies
 from quorate.api.http.v2.access import Access
-from quorate.api.http.v2.answers import INTERNAL, PLAIN, Answer, Refused, Request, document, wrong_method
+from quorate.api.http.v2.answers import INTERNAL, PLAIN, Answer, V2HttpRequest, V2Refused, document, wrong_method
 from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -23,7 +23,7 @@ TAKEN: Final = {  # what an addition or a change is refused with, as the v2 API 
 }
 
 
-class Cluster(Protocol):
+class ClusterView(Protocol):
     """What this member knows of its cluster."""
 
     async def members(self) -> list[rpc.Member]:
@@ -39,19 +39,19 @@ class Cluster(Protocol):
 class Members:
     """Answers both pages. Changes are calls of etcd's v3 API, and need its rights while its authentication is on."""
 
-    def __init__(self, cluster: Cluster, calls: UnaryCalls, access: Access) -> None:
+    def __init__(self, cluster: ClusterView, calls: UnaryCalls, access: Access) -> None:
         self._access = access
         self._cluster = cluster
         self._calls = calls
 
-    async def machines(self, request: Request) -> Answer:
+    async def machines(self, request: V2HttpRequest) -> Answer:
         """The client URLs of all members."""
         if request.method not in ("GET", "HEAD"):
             return wrong_method(("GET", "HEAD"))
         urls = sorted(url for member in await self._cluster.members() for url in member.clientURLs)
         return Answer(200, (PLAIN,), ", ".join(urls).encode())
 
-    async def admit(self, request: Request) -> Answer | None:
+    async def admit(self, request: V2HttpRequest) -> Answer | None:
         """Everybody may read; changes need root once the users are enabled."""
         if request.method not in METHODS:
             return wrong_method(METHODS)
@@ -59,7 +59,7 @@ class Members:
             await self._access.check_root(request)
         return None
 
-    async def answer(self, request: Request) -> Answer:
+    async def answer(self, request: V2HttpRequest) -> Answer:
         """Everything below /v2/members."""
         name = request.path.removeprefix(PREFIX).removeprefix("/")
         match request.method:
@@ -79,18 +79,18 @@ class Members:
         if not name:
             return document({"members": [_described(member) for member in members]})
         if name != "leader":
-            raise Refused(404, "Not found")
+            raise V2Refused(404, "Not found")
         for member in members:
             if self._cluster.leader_id() == member.ID:
                 return document(_described(member))
-        raise Refused(503, "During election")
+        raise V2Refused(503, "During election")
 
-    async def _add(self, request: Request) -> Answer:
+    async def _add(self, request: V2HttpRequest) -> Answer:
         wanted = rpc.MemberAddRequest(peerURLs=_peer_urls(request))
         try:
             body = await call(self._calls, "/etcdserverpb.Cluster/MemberAdd", wanted.SerializeToString(), NO_METADATA)
         except CallFailed as failed:
-            raise Refused(*_conflict(failed)) from failed
+            raise V2Refused(*_conflict(failed)) from failed
         return document(_described(rpc.MemberAddResponse.FromString(body).member), 201)
 
     async def _remove(self, member_id: int) -> Answer:
@@ -101,18 +101,18 @@ class Members:
             if failed.error.text != errors.MEMBER_NOT_FOUND.text:
                 raise
             if await self._cluster.was_removed(member_id):
-                raise Refused(410, f"Member permanently removed: {member_id:x}") from failed
-            raise Refused(404, f"No such member: {member_id:x}") from failed
+                raise V2Refused(410, f"Member permanently removed: {member_id:x}") from failed
+            raise V2Refused(404, f"No such member: {member_id:x}") from failed
         return Answer(204)
 
-    async def _update(self, member_id: int, request: Request) -> Answer:
+    async def _update(self, member_id: int, request: V2HttpRequest) -> Answer:
         wanted = rpc.MemberUpdateRequest(ID=member_id, peerURLs=_peer_urls(request)).SerializeToString()
         try:
             await call(self._calls, "/etcdserverpb.Cluster/MemberUpdate", wanted, NO_METADATA)
         except CallFailed as failed:
             if failed.error.text == errors.MEMBER_NOT_FOUND.text and not await self._cluster.was_removed(member_id):
-                raise Refused(404, f"No such member: {member_id:x}") from failed
-            raise Refused(*_conflict(failed)) from failed
+                raise V2Refused(404, f"No such member: {member_id:x}") from failed
+            raise V2Refused(*_conflict(failed)) from failed
         return Answer(204)
 
 
@@ -127,25 +127,25 @@ def _described(member: rpc.Member) -> dict[str, Any]:
 
 
 def _id_of(name: str) -> int:
-    """Read the id of a member. Raises Refused."""
+    """Read the id of a member. Raises V2Refused."""
     digits = set("0123456789abcdefABCDEF")
     if not digits.issuperset(name) or int(name, 16) > ID_LARGEST:
-        raise Refused(404, f"No such member: {name}")
+        raise V2Refused(404, f"No such member: {name}")
     return int(name, 16)
 
 
-def _peer_urls(request: Request) -> list[str]:
-    """Read the body of a POST or PUT. Raises Refused."""
+def _peer_urls(request: V2HttpRequest) -> list[str]:
+    """Read the body of a POST or PUT. Raises V2Refused."""
     kind = request.content_type
     if ";" in kind:
         kind = kind.partition(";")[0].strip().lower()
     if kind != "application/json":
-        raise Refused(415, f"Bad Content-Type {kind}, accept application/json")
+        raise V2Refused(415, f"Bad Content-Type {kind}, accept application/json")
     try:
         urls = bodies.read(request.body).texts("peerURLs")
     except ValueError:
-        raise Refused(400, EXAMPLE if request.body.strip() else "unexpected end of JSON input") from None
+        raise V2Refused(400, EXAMPLE if request.body.strip() else "unexpected end of JSON input") from None
     try:
         return read_urls(",".join(urls or ()), may_be_empty=False)
     except ValueError as error:
-        raise Refused(400, str(error)) from None
+        raise V2Refused(400, str(error)) from None

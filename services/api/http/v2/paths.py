@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote_to_bytes
 
 from quorate.api.http.asgi import App, BodyTooLarge, Receive, Scope, Send, read_body, respond
 from quorate.api.http.v2 import answers
-from quorate.api.http.v2.answers import Answer, GuardedPage, Page, Refused, Request
+from quorate.api.http.v2.answers import Answer, GuardedPage, Page, V2HttpRequest, V2Refused
 from quorate.node import logs
 from quorate.wire.errors import CallFailed
 from quorate.wire.v2 import V2Error
@@ -73,13 +73,13 @@ class V2Api:
         try:
             body = await read_body(receive, self._body_bytes_max) if method in WITH_BODY else b""
         except BodyTooLarge:
-            return answers.refusal(Refused(413, f"the body has more than {self._body_bytes_max} bytes"))
+            return answers.refusal(V2Refused(413, f"the body has more than {self._body_bytes_max} bytes"))
         except CallFailed as slow:
-            return answers.refusal(Refused(408, slow.error.text))
+            return answers.refusal(V2Refused(408, slow.error.text))
         headers = {name: value.decode("latin-1") for name, value in reversed(scope["headers"])}
         content_type, authorization = headers.get(b"content-type", ""), headers.get(b"authorization", "")
         common_name = scope.get("state", {}).get("common_name", "")
-        request = Request(method, path, body, content_type, authorization, common_name)
+        request = V2HttpRequest(method, path, body, content_type, authorization, common_name)
         if page is not None:
             return await _outcome(page(request), request)
         assert guarded is not None
@@ -89,16 +89,16 @@ class V2Api:
         return answer._replace(headers=(*answer.headers, (b"x-etcd-cluster-id", b"%x" % self._cluster_id())))
 
 
-async def _outcome(answering: Awaitable[T], request: Request) -> T | Answer:
+async def _outcome(answering: Awaitable[T], request: V2HttpRequest) -> T | Answer:
     try:
         return await answering
-    except Refused as refused:
+    except V2Refused as refused:
         return answers.refusal(refused)
     except V2Error as error:
         return answers.store_error(error)
     except CallFailed as failed:
         log.warn("v2 response error", method=request.method, path=request.path, error=str(failed))
-        return answers.refusal(Refused(500, answers.INTERNAL))
+        return answers.refusal(V2Refused(500, answers.INTERNAL))
 
 
 def decoded_path(scope: Scope) -> str:

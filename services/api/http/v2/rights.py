@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from quorate.api.http.v2.answers import Refused
+from quorate.api.http.v2.answers import V2Refused
 from quorate.api.http.v2.bodies import Fields, read
 
 ROOT: Final = "root"  # the name of a user and of its role
@@ -43,7 +43,7 @@ class Permissions:
 
 
 @dataclass(frozen=True, slots=True)
-class Role:
+class V2Role:
     """A role, or a change of one."""
 
     name: str
@@ -52,7 +52,7 @@ class Role:
     revoke: Permissions | None = None
 
     @classmethod
-    def parse(cls, body: bytes) -> Role:
+    def parse(cls, body: bytes) -> V2Role:
         """Raises ValueError."""
         fields = read(body)
         grant, revoke = (Permissions.of(fields.fields(name)) for name in ("grant", "revoke"))
@@ -68,8 +68,8 @@ class Role:
         patterns = (self.permissions.write if is_write else self.permissions.read) or ()
         return self.name == ROOT or any(_matches(pattern, key, is_recursive) for pattern in patterns)
 
-    def changed(self, change: Role) -> Role:
-        """The role with the permissions of a change granted, then revoked. Raises Refused."""
+    def changed(self, change: V2Role) -> V2Role:
+        """The role with the permissions of a change granted, then revoked. Raises V2Refused."""
         now = self.permissions
         if change.grant is not None:
             granted, given = change.grant, []
@@ -79,11 +79,11 @@ class Role:
         if change.revoke is not None:
             gone = change.revoke
             now = Permissions(_without(now.read, gone.read), _without(now.write, gone.write))
-        return Role(self.name, now)
+        return V2Role(self.name, now)
 
 
-ROOT_ROLE: Final = Role(ROOT, Permissions([ALL], [ALL]))
-GUEST_ROLE: Final = Role(GUEST, Permissions([ALL], [ALL]))
+ROOT_ROLE: Final = V2Role(ROOT, Permissions([ALL], [ALL]))
+GUEST_ROLE: Final = V2Role(GUEST, Permissions([ALL], [ALL]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,21 +115,21 @@ class User:
         return replace(self, roles=[*(self.roles or ()), ROOT])
 
     def changed(self, change: User, new_password: str) -> User:
-        """The user with roles granted, then revoked, and another password hash if there is one. Raises Refused."""
+        """The user with roles granted, then revoked, and another password hash if there is one. Raises V2Refused."""
         roles = _added(self.roles, change.grant, f"auth: Granting duplicate role %s for user {change.name}")
         for role in change.revoke or ():
             if role not in roles:
-                raise Refused(409, f"auth: Revoking ungranted role {role} for user {change.name}")
+                raise V2Refused(409, f"auth: Revoking ungranted role {role} for user {change.name}")
             roles.remove(role)
         return User(self.name, new_password or self.password, roles)
 
 
 def _added(had: Names, added: Names, complaint: str) -> list[str]:
-    """Raises Refused with the name of a duplicate in `complaint`."""
+    """Raises V2Refused with the name of a duplicate in `complaint`."""
     names = set(had or ())
     for name in added or ():
         if name in names:
-            raise Refused(409, complaint.replace("%s", name))
+            raise V2Refused(409, complaint.replace("%s", name))
         names.add(name)
     return sorted(names)
 

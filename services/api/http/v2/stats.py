@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Protocol
 
-from quorate.api.http.v2.answers import JSON, Answer, Refused, Request, wrong_method
+from quorate.api.http.v2.answers import JSON, Answer, V2HttpRequest, V2Refused, wrong_method
 from quorate.node.settings.go_values import duration_text
 from quorate.wire import go_json
 
@@ -14,7 +14,7 @@ MINUTE_S: Final = 60
 STATE: Final = {True: "StateLeader", False: "StateFollower"}
 
 
-class Source(Protocol):
+class StatsSource(Protocol):
     """What this member knows of itself."""
 
     name: str
@@ -34,12 +34,12 @@ class Source(Protocol):
 class Stats:
     """The three pages."""
 
-    def __init__(self, figures: Source, store: Callable[[], Awaitable[bytes]]) -> None:
+    def __init__(self, figures: StatsSource, store: Callable[[], Awaitable[bytes]]) -> None:
         """`store` returns the counters of the store of the v2 API as JSON."""
         self._source = figures
         self._store = store
 
-    async def self_(self, request: Request) -> Answer:
+    async def self_(self, request: V2HttpRequest) -> Answer:
         """This member: its state, its leader, and how many messages with log entries it sent and received."""
         if request.method != "GET":
             return wrong_method(("GET",))
@@ -64,16 +64,16 @@ class Stats:
             }
         )
 
-    async def leader(self, request: Request) -> Answer:
-        """The latency of each follower. Raises Refused on a member that does not lead."""
+    async def leader(self, request: V2HttpRequest) -> Answer:
+        """The latency of each follower. Raises V2Refused on a member that does not lead."""
         if request.method != "GET":
             return wrong_method(("GET",))
         figures = self._source
         if figures.leader_id() != figures.member_id():
-            raise Refused(403, "not current leader")
+            raise V2Refused(403, "not current leader")
         return _document({"leader": f"{figures.member_id():x}", "followers": (await figures.traffic())["followers"]})
 
-    async def store(self, request: Request) -> Answer:
+    async def store(self, request: V2HttpRequest) -> Answer:
         """How often each operation of the store succeeded and failed."""
         if request.method != "GET":
             return wrong_method(("GET",))

@@ -33,7 +33,7 @@ class V2Store:
         self._waits = 0
         self.is_stopping = asyncio.Event()
 
-    async def do(self, request: v2.Request) -> v2.Event:
+    async def do(self, request: v2.V2Request) -> v2.Event:
         """Carry out a request."""
         if request.path.count(b"/") > DEPTH_MAX:
             raise v2.V2Error(v2.Ecode.INVALID_FIELD, b"a key has at most %d parts" % (DEPTH_MAX - 1))

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, Protocol
 
-from quorate.api.http.v2.answers import Refused
-from quorate.api.http.v2.rights import GUEST, GUEST_ROLE, ROOT, ROOT_ROLE, Role, User
+from quorate.api.http.v2.answers import V2Refused
+from quorate.api.http.v2.rights import GUEST, GUEST_ROLE, ROOT, ROOT_ROLE, User, V2Role
 from quorate.wire import go_json
 from quorate.wire.errors import CallFailed
-from quorate.wire.v2 import SECURITY, Ecode, Event, Method, Request, V2Error
+from quorate.wire.v2 import SECURITY, Ecode, Event, Method, V2Error, V2Request
 
-Do = Callable[[Request], Awaitable[Event]]
+Do = Callable[[V2Request], Awaitable[Event]]
 DIRECTORIES: Final = (b"", b"/users", b"/roles")
 
 
@@ -29,7 +29,7 @@ class Passwords(Protocol):
 
 
 class Users:
-    """Every method raises V2Error if the store fails, and Refused for what etcd refuses."""
+    """Every method raises V2Error if the store fails, and V2Refused for what etcd refuses."""
 
     def __init__(self, do: Do, passwords: Passwords) -> None:
         self._do = do
@@ -44,16 +44,16 @@ class Users:
 
     async def enable(self) -> None:
         if await self.are_enabled():
-            raise Refused(409, "auth: already enabled")
+            raise V2Refused(409, "auth: already enabled")
         if await self._read(_user(ROOT), is_current=True) is None:
-            raise Refused(409, "auth: No root user available, please create one")
+            raise V2Refused(409, "auth: No root user available, please create one")
         if await self._read(_role(GUEST), is_current=True) is None:
             await self.create_role(GUEST_ROLE)
         await self._write(b"/enabled", True, exists=True)
 
     async def disable(self) -> None:
         if not await self.are_enabled():
-            raise Refused(409, "auth: already disabled")
+            raise V2Refused(409, "auth: already disabled")
         await self._write(b"/enabled", False, exists=True)
 
     # --- users ---
@@ -66,7 +66,7 @@ class Users:
         """`is_current` reads behind everything that was acknowledged before."""
         found = await self._read(_user(name), is_current)
         if found is None:
-            raise Refused(404, f"auth: User {name} does not exist.")
+            raise V2Refused(404, f"auth: User {name} does not exist.")
         return User.parse(found.encode()).with_root_role()
 
     async def matches(self, user: User, password: str) -> bool:
@@ -79,14 +79,14 @@ class Users:
     async def create_user(self, user: User) -> User:
         user = user.with_root_role()
         if not user.password:
-            raise Refused(400, f"auth: Cannot create user {user.name} with an empty password")
+            raise V2Refused(400, f"auth: Cannot create user {user.name} with an empty password")
         hashed = await self._hash(user.password)
         created = User(user.name, hashed, user.roles)
         try:
             await self._write(_user(user.name), created.document(), exists=False)
         except V2Error as error:
             if error.code == Ecode.NODE_EXIST:
-                raise Refused(409, f"auth: User {user.name} already exists.") from None
+                raise V2Refused(409, f"auth: User {user.name} already exists.") from None
             raise
         return created
 
@@ -94,7 +94,7 @@ class Users:
         """The user, and whether it is new."""
         try:
             await self.user(user.name, is_current=True)
-        except (V2Error, Refused):
+        except (V2Error, V2Refused):
             return await self.create_user(user), True
         return await self.update_user(user), False
 
@@ -103,7 +103,7 @@ class Users:
         password = await self._hash(change.password) if change.password else ""
         new = old.changed(change, password)
         if new == old:
-            raise Refused(400, "auth: User not updated. Use grant/revoke/password to update the user.")
+            raise V2Refused(400, "auth: User not updated. Use grant/revoke/password to update the user.")
         await self._write(_user(change.name), new.document(), exists=True)
         return new
 
@@ -111,11 +111,11 @@ class Users:
         try:
             return (await self._passwords.hash(password)).decode()
         except CallFailed as failed:
-            raise Refused(400, failed.error.text) from None
+            raise V2Refused(400, failed.error.text) from None
 
     async def delete_user(self, name: str) -> None:
         if name == ROOT and await self.are_enabled():
-            raise Refused(403, "auth: Cannot delete root user while auth is enabled.")
+            raise V2Refused(403, "auth: Cannot delete root user while auth is enabled.")
         await self._delete(_user(name), f"auth: User {name} does not exist")
 
     # --- roles ---
@@ -124,30 +124,30 @@ class Users:
         """The names of all roles."""
         return sorted([ROOT, *await self._names(b"/roles")])
 
-    async def role(self, name: str, is_current: bool = False) -> Role:
+    async def role(self, name: str, is_current: bool = False) -> V2Role:
         """`is_current` reads behind everything that was acknowledged before."""
         if name == ROOT:
             return ROOT_ROLE
         found = await self._read(_role(name), is_current)
         if found is None:
-            raise Refused(404, f"auth: Role {name} does not exist.")
-        return Role.parse(found.encode())
+            raise V2Refused(404, f"auth: Role {name} does not exist.")
+        return V2Role.parse(found.encode())
 
-    async def create_role(self, role: Role) -> None:
+    async def create_role(self, role: V2Role) -> None:
         _check_changeable(role.name)
         try:
             await self._write(_role(role.name), role.document(), exists=False)
         except V2Error as error:
             if error.code == Ecode.NODE_EXIST:
-                raise Refused(409, f"auth: Role {role.name} already exists.") from None
+                raise V2Refused(409, f"auth: Role {role.name} already exists.") from None
             raise
 
-    async def update_role(self, change: Role) -> Role:
+    async def update_role(self, change: V2Role) -> V2Role:
         _check_changeable(change.name)
         old = await self.role(change.name, is_current=True)
         new = old.changed(change)
         if new == old:
-            raise Refused(400, "auth: Role not updated. Use grant/revoke to update the role.")
+            raise V2Refused(400, "auth: Role not updated. Use grant/revoke to update the role.")
         await self._write(_role(change.name), new.document(), exists=True)
         return new
 
@@ -160,7 +160,7 @@ class Users:
     async def _read(self, path: bytes, is_current: bool = False) -> str | None:
         """The value at a path; None if there is none."""
         try:
-            event = await self._do(Request(Method.QGET if is_current else Method.GET, SECURITY + path))
+            event = await self._do(V2Request(Method.QGET if is_current else Method.GET, SECURITY + path))
         except V2Error as error:
             if error.code == Ecode.KEY_NOT_FOUND:
                 return None
@@ -169,7 +169,7 @@ class Users:
 
     async def _names(self, path: bytes) -> list[str]:
         try:
-            event = await self._do(Request(Method.GET, SECURITY + path))
+            event = await self._do(V2Request(Method.GET, SECURITY + path))
         except V2Error as error:
             if error.code == Ecode.KEY_NOT_FOUND:
                 return []
@@ -179,22 +179,22 @@ class Users:
     async def _write(self, path: bytes, value: Any, exists: bool) -> None:
         await self._ensure_directories()
         text = go_json.dumps(value).encode()
-        await self._do(Request(Method.PUT, SECURITY + path, text, prev_exist=exists))
+        await self._do(V2Request(Method.PUT, SECURITY + path, text, prev_exist=exists))
 
     async def _delete(self, path: bytes, missing: str) -> None:
         await self._ensure_directories()
         try:
-            await self._do(Request(Method.DELETE, SECURITY + path, prev_exist=True))
+            await self._do(V2Request(Method.DELETE, SECURITY + path, prev_exist=True))
         except V2Error as error:
             if error.code == Ecode.KEY_NOT_FOUND:
-                raise Refused(404, missing) from None
+                raise V2Refused(404, missing) from None
             raise
 
     async def _ensure_directories(self) -> None:
         if self._has_directories:
             return
-        wanted = [Request(Method.PUT, SECURITY + path, is_dir=True, prev_exist=False) for path in DIRECTORIES]
-        for request in (*wanted, Request(Method.PUT, SECURITY + b"/enabled", b"false", prev_exist=False)):
+        wanted = [V2Request(Method.PUT, SECURITY + path, is_dir=True, prev_exist=False) for path in DIRECTORIES]
+        for request in (*wanted, V2Request(Method.PUT, SECURITY + b"/enabled", b"false", prev_exist=False)):
             try:
                 await self._do(request)
             except V2Error as error:
@@ -205,7 +205,7 @@ class Users:
 
 def _check_changeable(role: str) -> None:
     if role == ROOT:
-        raise Refused(403, f"auth: Cannot modify role {role}: is root role.")
+        raise V2Refused(403, f"auth: Cannot modify role {role}: is root role.")
 
 
 def _user(name: str) -> bytes:

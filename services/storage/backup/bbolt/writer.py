@@ -41,7 +41,7 @@ _FIRST: Final = 3
 Read = Callable[[int], tuple[Sequence[bytes], Sequence[bytes]]]
 
 
-class Node(NamedTuple):
+class PageNode(NamedTuple):
     """A branch or leaf page whose content is not known yet."""
 
     elements: int
@@ -54,7 +54,7 @@ class Bucket:
     """A bucket. `read(n)` returns the next n keys and their values, in key order."""
 
     name: bytes
-    leaves: Sequence[Node]
+    leaves: Sequence[PageNode]
     read: Read
 
 
@@ -69,20 +69,20 @@ def bucket_of(name: bytes, content: dict[bytes, bytes]) -> Bucket:
     return Bucket(name, list(leaves((len(key), len(value)) for key, value in sorted(content.items()))), read)
 
 
-def leaves(sizes: Iterable[tuple[int, int]]) -> Iterator[Node]:
+def leaves(sizes: Iterable[tuple[int, int]]) -> Iterator[PageNode]:
     """The leaf pages for keys and values of these sizes; one empty page if there are none."""
     count = first = 0
     total = HEAD.size
     for key_bytes, value_bytes in sizes:
         size = LEAF.size + key_bytes + value_bytes
         if count and total + size > LEAF_BYTES:
-            yield Node(count, _pages(total), first)
+            yield PageNode(count, _pages(total), first)
             count, total = 0, HEAD.size
         if not count:
             first = key_bytes
         count += 1
         total += size
-    yield Node(count, _pages(total), first)
+    yield PageNode(count, _pages(total), first)
 
 
 class File:
@@ -127,7 +127,7 @@ class File:
             roots.append(BUCKET.pack(page_ids[0], 0))
         assert page == self._root
         names = [bucket.name for bucket in self._buckets]
-        yield _leaf(page, Node(len(names), self._pages - page, 0), names, roots, IS_BUCKET)
+        yield _leaf(page, PageNode(len(names), self._pages - page, 0), names, roots, IS_BUCKET)
 
     def _meta(self, number: int) -> bytes:
         """Both meta pages are valid and have the same content. The second one counts as newer."""
@@ -136,7 +136,7 @@ class File:
         return _padded(HEAD.pack(number, META_PAGE, 0, 0) + meta + CHECKSUM.pack(fnv1a(meta)), 1)
 
 
-def _levels(bottom: Sequence[Node]) -> list[Sequence[Node]]:
+def _levels(bottom: Sequence[PageNode]) -> list[Sequence[PageNode]]:
     """The pages of a tree, from the leaves up to the root."""
     levels = [bottom]
     while len(levels[-1]) > 1:
@@ -144,22 +144,22 @@ def _levels(bottom: Sequence[Node]) -> list[Sequence[Node]]:
     return levels
 
 
-def _branches(children: Sequence[Node]) -> Iterator[Node]:
+def _branches(children: Sequence[PageNode]) -> Iterator[PageNode]:
     """The branch pages above these pages. Each has at least two children, as bbolt requires."""
     first = count = total = 0
     for position, child in enumerate(children):
         size = BRANCH.size + child.key_bytes
         if count >= 2 and total + size > PAGE_BYTES and position + 1 < len(children):
-            yield Node(count, _pages(total), first)
+            yield PageNode(count, _pages(total), first)
             count = 0
         if not count:
             first, total = child.key_bytes, HEAD.size
         count += 1
         total += size
-    yield Node(count, _pages(total), first)
+    yield PageNode(count, _pages(total), first)
 
 
-def _leaf(page: int, node: Node, keys: Sequence[bytes], values: Sequence[bytes], flags: int) -> bytes:
+def _leaf(page: int, node: PageNode, keys: Sequence[bytes], values: Sequence[bytes], flags: int) -> bytes:
     count = node.elements
     assert len(keys) == len(values) == count <= 0xFFFF
     key_sizes = list(map(len, keys))
@@ -179,7 +179,7 @@ def _leaf(page: int, node: Node, keys: Sequence[bytes], values: Sequence[bytes],
     return b"".join(chain((head,), content, (_padding(HEAD.size + ends[-1], node.pages),)))
 
 
-def _branch(page: int, node: Node, children: Sequence[tuple[bytes, int]]) -> bytes:
+def _branch(page: int, node: PageNode, children: Sequence[tuple[bytes, int]]) -> bytes:
     parts = [HEAD.pack(page, BRANCH_PAGE, node.elements, node.pages - 1)]
     position = node.elements * BRANCH.size
     for key, child in children:

@@ -13,7 +13,7 @@ from quorate.api.http.rest.models import Pair
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routes.transactions import Outcome, Result
 from quorate.api.http.rest.routing import paced_json
-from quorate.api.http.rest.store import Services, Store
+from quorate.api.http.rest.store import RestStore, Services
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import kv_pb2
 
@@ -84,7 +84,7 @@ async def test_a_turn_lasts_until_storage_has_answered_even_if_the_client_leaves
     )
 
     def hot():
-        return Store(services, request).explore("heavy", hot=explore.Hot())
+        return RestStore(services, request).explore("heavy", hot=explore.Hot())
 
     first = asyncio.ensure_future(hot())
     await until(lambda: asked)

@@ -12,8 +12,8 @@ from harness.callers.v2 import Line
 from harness.fakes.v2_store import FakeV2Store
 from quorate.api.calls.protocols import Done, Metadata
 from quorate.api.http.v2.access import Access
-from quorate.api.http.v2.auth import Auth
-from quorate.api.http.v2.keys import Keys
+from quorate.api.http.v2.auth import AuthPages
+from quorate.api.http.v2.keys import KeysApp
 from quorate.api.http.v2.members import Members
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
@@ -193,7 +193,7 @@ class FakeCluster:
 class SilentAboutUsers(FakeV2Store):
     """Does not answer questions about users and roles."""
 
-    async def do(self, request: v2.Request) -> v2.Event:
+    async def do(self, request: v2.V2Request) -> v2.Event:
         if request.path.startswith(v2.SECURITY):
             raise v2.V2Error(v2.Ecode.RAFT_INTERNAL, b"etcdserver: too many requests")
         return await super().do(request)
@@ -204,11 +204,11 @@ def api(fake: FakeV2Store) -> V2Api:
     store, cluster = cast(V2Store, fake), FakeCluster()
     users = Users(store.do, PlainPasswords())
     access = Access(users)
-    members, auth, stats = Members(cluster, cluster, access), Auth(users, access), Stats(cluster, store.stats)
+    members, auth, stats = Members(cluster, cluster, access), AuthPages(users, access), Stats(cluster, store.stats)
     pages = {"/v2/machines": members.machines, "/v2/stats/self": stats.self_, "/v2/stats/leader": stats.leader}
     guarded = {"/v2/members": members, "/v2/members/": members, "/v2/auth/enable": auth}
     guarded |= {f"/v2/auth/{kind}{end}": auth for kind in ("users", "roles") for end in ("", "/")}
-    return V2Api(Keys(store, access, lambda: 7), pages, guarded, lambda: 7, 10_000)
+    return V2Api(KeysApp(store, access, lambda: 7), pages, guarded, lambda: 7, 10_000)
 
 
 async def ask(app: V2Api, line: str) -> httpx.Response:

@@ -11,7 +11,7 @@ from quorate.api.http.rest.models import Body, Model, Named
 from quorate.api.http.rest.names import joined
 from quorate.api.http.rest.routes.cluster import has_leader
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
-from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.keyfiles.writing import field_of
 from quorate.proto import auth_pb2 as auth
 from quorate.proto import explore_pb2 as explore
@@ -267,12 +267,12 @@ def _hashable(password: str) -> str:
     return password
 
 
-async def _user(store: Store, name: str) -> UserView:
+async def _user(store: RestStore, name: str) -> UserView:
     found = await store.call("Auth/UserGet", rpc.AuthUserGetRequest(name=name), rpc.AuthUserGetResponse)
     return UserView(name=name, roles=list(found.roles))
 
 
-async def _role(store: Store, name: str) -> RoleView:
+async def _role(store: RestStore, name: str) -> RoleView:
     found = await store.call("Auth/RoleGet", rpc.AuthRoleGetRequest(role=name), rpc.AuthRoleGetResponse)
     permissions = [
         Permission(**_keys(each.key, each.range_end).model_dump(), access=_NAMES[each.permType]) for each in found.perm

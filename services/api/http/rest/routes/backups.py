@@ -10,8 +10,8 @@ from pydantic import Field
 from quorate.api.http.rest.models import Model
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store, Writer
-from quorate.node.backup_state import State
+from quorate.api.http.rest.store import Reader, RestStore, Writer
+from quorate.node.backup_state import BackupState
 from quorate.node.places import BACKUP_SOCKET
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
@@ -86,7 +86,7 @@ async def list_backups(store: Reader) -> Backups:
     """Needs `--backup-to`. If auth is enabled, only root may use the routes of backups."""
     config = await _permitted(store)
     listed = await _request(config, "list", LIST_S)
-    state = await asyncio.to_thread(State.load, config.run_path)
+    state = await asyncio.to_thread(BackupState.load, config.run_path)
     verified = datetime.fromtimestamp(state.verified_at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     return Backups(
         target=config.backup_to,
@@ -111,7 +111,7 @@ async def verify_backup(store: Writer) -> Verification:
     return Verification(**await _request(await _permitted(store), "verify", WORK_S))
 
 
-async def _permitted(store: Store) -> Config:
+async def _permitted(store: RestStore) -> Config:
     await store.call("Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)  # only root may list users
     config = store.services.config
     if config is None or not config.backup_to:

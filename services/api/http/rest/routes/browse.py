@@ -11,7 +11,7 @@ from quorate.api.http.rest.models import NEXT, PARTIAL, REVISION, UNDERSTOOD, Di
 from quorate.api.http.rest.names import Delimiter, KeyOfPath, Prefix, pack_start, start_of, text_of
 from quorate.api.http.rest.revisions import OR_TIME, Point, PointOrZero, resolve
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store
+from quorate.api.http.rest.store import Reader, RestStore
 from quorate.keyfiles.writing import field_of
 from quorate.node import times
 from quorate.proto import explore_pb2 as explore
@@ -212,7 +212,7 @@ async def search(
 
 
 async def _search_keys(
-    store: Store, words: list[bytes], prefix: bytes, limit: int, seconds: float, start: bytes
+    store: RestStore, words: list[bytes], prefix: bytes, limit: int, seconds: float, start: bytes
 ) -> Hits:
     ends_at = time.monotonic() + seconds
     question = explore.Find(prefix=prefix, words=words, start=start)
@@ -238,7 +238,7 @@ async def _search_keys(
 
 
 async def _search_values(
-    store: Store, words: list[bytes], prefix: bytes, limit: int, seconds: float, start: bytes
+    store: RestStore, words: list[bytes], prefix: bytes, limit: int, seconds: float, start: bytes
 ) -> Hits:
     if start and not (start.isdigit() and len(start) <= 19 and int(start) < 2**63):
         raise CallFailed.of(
@@ -366,7 +366,7 @@ async def read_hot(
     return Hot(revision=answer.revision, looked_at=answer.total, partial=answer.partial, keys=keys)
 
 
-async def _hits(store: Store, answer: explore.Answer) -> list[Hit]:
+async def _hits(store: RestStore, answer: explore.Answer) -> list[Hit]:
     children = store.budget.paced(answer.children)
     return [Hit(**field_of("key", child.path), mod_revision=child.mod_revision) async for child in children]
 

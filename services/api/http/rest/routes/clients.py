@@ -5,12 +5,12 @@ from typing import Annotated, Final, Literal, Self
 from fastapi import Path, Query, Request
 from pydantic import Field, model_validator
 
-from quorate.api.clients.control import ROWS_MAX, Answers, ClientControl, Target
+from quorate.api.clients.control import ROWS_MAX, Answers, ClientControl, ClientFilter
 from quorate.api.clients.reports import Row
 from quorate.api.http.rest.explorer import Way
 from quorate.api.http.rest.models import Body, Model
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.keyfiles.writing import field_of
 from quorate.proto import explore_pb2 as explore
 from quorate.wire import errors, limits
@@ -125,7 +125,7 @@ async def disconnect_client(
     """The client may connect again at once. The connection of this request stays open."""
     name = await _root(store, "local")
     control, connection = _control(store), request.state.connection
-    target = Target(address, "" if user == "-" else user, api)
+    target = ClientFilter(address, "" if user == "-" else user, api)
     connection.is_spared = True
     try:
         members = await control.disconnect(target, f"{name}@{connection.address}".removeprefix("@"))
@@ -157,7 +157,7 @@ async def remove_limit(store: Writer, user: User) -> None:
     await _control(store).change_limit(user, limits.NO_LIMIT)
 
 
-async def _root(store: Store, way: Way) -> str:
+async def _root(store: RestStore, way: Way) -> str:
     """The caller's name, empty without auth. Raises CallFailed unless the caller may do everything."""
     grants = (await store.explore(way, rights=explore.Rights())).grants
     if grants.enabled and not grants.root:
@@ -165,7 +165,7 @@ async def _root(store: Store, way: Way) -> str:
     return grants.user
 
 
-def _control(store: Store) -> ClientControl:
+def _control(store: RestStore) -> ClientControl:
     if store.services.control is None:
         raise CallFailed.of(Code.UNAVAILABLE, "this api process runs without a node")
     return store.services.control

@@ -18,7 +18,7 @@ from quorate.api.http.rest import peers
 from quorate.api.http.rest.models import REVISION, Body, Model
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.api.metrics import activity
 from quorate.doctor import samples
 from quorate.node.process import scoreboard
@@ -186,7 +186,7 @@ async def read_status(store: Reader) -> Status:
     return (await examine(store))[0]
 
 
-async def examine(store: Store) -> tuple[Status, list[Member], Viewer]:
+async def examine(store: RestStore) -> tuple[Status, list[Member], Viewer]:
     """The state of this member as the caller may see it."""
     services = store.services
     known, is_known = await _state(store)
@@ -213,7 +213,7 @@ async def read_activity(store: Reader) -> list[Interval]:
     return [Interval.of(ended_at, sample) for ended_at, sample in samples.items()]
 
 
-def has_leader(store: Store) -> bool:
+def has_leader(store: RestStore) -> bool:
     """Whether this member knows a leader."""
     return store.services.node.raft_state().get("lead", "0") != "0"
 
@@ -223,7 +223,7 @@ def _lacks_storage() -> bool:
     return "storage" in (*scoreboard.hung(), *scoreboard.down())
 
 
-async def _state(store: Store) -> tuple[Basis, bool]:
+async def _state(store: RestStore) -> tuple[Basis, bool]:
     """The status and the members, and whether the caller was identified. Otherwise the members have no names."""
     node = store.services.node
     if not checkup.cannot_answer():
@@ -235,7 +235,7 @@ async def _state(store: Store) -> tuple[Basis, bool]:
     return known._replace(listed=[rpc.Member(ID=each.ID, isLearner=each.isLearner) for each in known.listed]), False
 
 
-async def add_reports(store: Store, members: list[Member]) -> None:
+async def add_reports(store: RestStore, members: list[Member]) -> None:
     """Add the release and the size that each connected member reports on its peer port."""
 
     async def add(member: Member) -> None:

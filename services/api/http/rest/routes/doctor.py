@@ -20,12 +20,12 @@ from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routes import cluster
 from quorate.api.http.rest.routes.cluster import Finding, Member
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store
+from quorate.api.http.rest.store import Reader, RestStore
 from quorate.doctor import space
 from quorate.doctor.cluster import diagnose
 from quorate.doctor.findings import Answer
 from quorate.doctor.shell import Shell
-from quorate.doctor.survey import Report, Survey
+from quorate.doctor.survey import MemberAnswers, Survey
 from quorate.proto import explore_pb2 as explore
 from quorate.wire.errors import CallFailed
 
@@ -69,8 +69,8 @@ async def examine_members(
         answers, _ = await asyncio.gather(asking, cluster.add_reports(store, members))
     address = f"{request.url.scheme}://{request.url.netloc}"
     endpoint = next((url for member in members if member.this for url in member.client_urls), address)
-    own = Report(endpoint, _as_sent(status), [_as_sent(member) for member in members], clock_s=(0.0, 0.0))
-    reports = [own, *(answer for answer in answers if isinstance(answer, Report))]
+    own = MemberAnswers(endpoint, _as_sent(status), [_as_sent(member) for member in members], clock_s=(0.0, 0.0))
+    reports = [own, *(answer for answer in answers if isinstance(answer, MemberAnswers))]
     failed = {url: failure for answer in answers if isinstance(answer, dict) for url, failure in answer.items()}
     survey = Survey(
         reports,
@@ -84,14 +84,16 @@ async def examine_members(
     return Diagnosis(findings=findings, reports=sent if with_reports else None)
 
 
-async def _ask(store: Store, request: Request, member: Member, viewer: Viewer) -> Report | dict[str, peers.Failure]:
+async def _ask(
+    store: RestStore, request: Request, member: Member, viewer: Viewer
+) -> MemberAnswers | dict[str, peers.Failure]:
     """The report of another member, or the failures of its client URLs.
 
     A URL at which another member answers has no failure, as this member was not asked: all may advertise localhost.
     """
     config, control = store.services.config, store.services.control
     if control and member.connected and (found := await control.examine(int(member.id, 16), viewer.may_manage)):
-        return Report(next(iter(member.client_urls), ""), found.status, found.members, clock_s=found.clock_s)
+        return MemberAnswers(next(iter(member.client_urls), ""), found.status, found.members, clock_s=found.clock_s)
     failures = {}
     token, is_secure = request.headers.get("authorization", ""), request.url.scheme == "https"
     for url in member.client_urls if config else ():
@@ -104,7 +106,7 @@ async def _ask(store: Store, request: Request, member: Member, viewer: Viewer) -
     return failures
 
 
-async def _shell(store: Store, request: Request, endpoint: str) -> Shell:
+async def _shell(store: RestStore, request: Request, endpoint: str) -> Shell:
     """The commands reach the cluster as the caller does: by a certificate, or by a login."""
     config = store.services.config
     has_tls = endpoint.startswith("https://")
@@ -116,7 +118,7 @@ async def _shell(store: Store, request: Request, endpoint: str) -> Shell:
     return Shell.unseen(has_ca=has_tls, has_certificate=has_certificate, is_self_made=is_self_made, user=user)
 
 
-async def _usage(store: Store) -> Answer | None:
+async def _usage(store: RestStore) -> Answer | None:
     with suppress(CallFailed, Problem):
         found = await store.explore("heavy", usage=explore.Usage(delimiter=b"/", time_ms=USAGE_MS))
         sums = {"bytes": found.bytes, "history_bytes": found.history_bytes}

@@ -19,7 +19,7 @@ from quorate.api.http.rest.names import REVISION_MAX, Prefix, query_bytes
 from quorate.api.http.rest.problems import Problem, kind_of
 from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import FILE_BODY, api_router
-from quorate.api.http.rest.store import Reader, Store
+from quorate.api.http.rest.store import Reader, RestStore
 from quorate.keyfiles import changes, outcome, reading
 from quorate.keyfiles.changes import Newer, Outdated, Overtaken, Plan
 from quorate.keyfiles.documents import BadFile
@@ -154,9 +154,9 @@ async def import_keys(
 
 
 class _Keys:
-    """The store of a request, for an import (`keyfiles.changes.Keys`)."""
+    """The store of a request, for an import (`keyfiles.changes.KeyStore`)."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: RestStore) -> None:
         self._store = store
         self.writes_max = store.services.txn_ops_max
         self.reads_max = min(self.writes_max, VALUES_PER_REQUEST)  # the stored values may have any size
@@ -191,7 +191,7 @@ def _range(prefix: bytes, revision: int, count_only: bool = False) -> rpc.RangeR
     return rpc.RangeRequest(key=key, range_end=range_end, revision=revision, count_only=count_only)
 
 
-async def _file(store: Store, prefix: bytes, revision: int, syntax: str) -> AsyncIterator[bytes]:
+async def _file(store: RestStore, prefix: bytes, revision: int, syntax: str) -> AsyncIterator[bytes]:
     text = StringIO()
 
     def written() -> bytes:
@@ -214,7 +214,7 @@ async def _file(store: Store, prefix: bytes, revision: int, syntax: str) -> Asyn
     yield written()
 
 
-async def _read(store: Store, body: bytes) -> KeyFile:
+async def _read(store: RestStore, body: bytes) -> KeyFile:
     try:
         text = text_files.decode(body)
     except ValueError as error:
@@ -240,7 +240,7 @@ async def _check_preview(keys: _Keys, plan: Plan, previewed: int | None) -> None
         raise Problem(409, "import-outdated", detail, Code.ABORTED)
 
 
-async def _write(keys: _Keys, plan: Plan, batches: list[list[changes.Change]]) -> None:
+async def _write(keys: _Keys, plan: Plan, batches: list[list[changes.KeyWrite]]) -> None:
     """Write all changes. A Problem says how far the import came."""
     try:
         await changes.write(keys, plan, batches)

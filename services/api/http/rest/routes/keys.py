@@ -27,7 +27,7 @@ from quorate.api.http.rest.names import (
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import LARGE_BODY, Conditional, api_router, check_json, precondition_failed
-from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.errors import CallFailed, Code
@@ -228,7 +228,7 @@ async def delete_keys(
     return await deletion.delete_prefix(store, prefix, expect)
 
 
-async def _guarded(store: Store, key: bytes, conditions: Conditions, operation: rpc.RequestOp) -> rpc.TxnResponse:
+async def _guarded(store: RestStore, key: bytes, conditions: Conditions, operation: rpc.RequestOp) -> rpc.TxnResponse:
     """Run the operation in one transaction with the conditions. Raises CallFailed if they are false."""
     read = rpc.RangeRequest(key=key, keys_only=True)
 
@@ -260,14 +260,14 @@ def _absent(key: bytes) -> CallFailed:
     return CallFailed.of(Code.NOT_FOUND, f"no key {text_of(key)}")
 
 
-async def _present(store: Store, request: rpc.RangeRequest) -> kv_pb2.KeyValue:
+async def _present(store: RestStore, request: rpc.RangeRequest) -> kv_pb2.KeyValue:
     found = await store.range(request)
     if not found.kvs:
         raise _absent(request.key)
     return found.kvs[0]
 
 
-async def _put(store: Store, conditions: Conditions, put: rpc.PutRequest) -> Stored:
+async def _put(store: RestStore, conditions: Conditions, put: rpc.PutRequest) -> Stored:
     if conditions == Conditions():
         stored = await store.put(put)
         revision = stored.header.revision

@@ -12,7 +12,7 @@ from quorate.api.http.rest.models import REVISION, Body, Model, Named
 from quorate.api.http.rest.names import lease_id, lease_text
 from quorate.api.http.rest.routes.keys import TTL_MAX
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.keyfiles.writing import field_of
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
@@ -118,13 +118,13 @@ async def revoke_lease(store: Writer, lease: Id) -> None:
     await store.call("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease_id(lease)), rpc.LeaseRevokeResponse)
 
 
-async def read(store: Store, number: int) -> rpc.LeaseTimeToLiveResponse:
+async def read(store: RestStore, number: int) -> rpc.LeaseTimeToLiveResponse:
     """A lease with its keys. Its TTL is -1 if it does not exist."""
     request = rpc.LeaseTimeToLiveRequest(ID=number, keys=True)
     return await store.call("Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse)
 
 
-async def visible(store: Store) -> Visible:
+async def visible(store: RestStore) -> Visible:
     """All leases. etcd refuses that list if one lease has a key that the caller may not read. Then only the leases with
     keys are listed whose keys the caller may all read.
     """
@@ -136,7 +136,7 @@ async def visible(store: Store) -> Visible:
     return Visible(answer.header.revision, [lease.ID for lease in own if lease.keys], partial=True)
 
 
-async def read_all(store: Store, ids: Sequence[int]) -> list[rpc.LeaseTimeToLiveResponse]:
+async def read_all(store: RestStore, ids: Sequence[int]) -> list[rpc.LeaseTimeToLiveResponse]:
     """Those of the leases that still exist and that the caller may read."""
     return [lease for lease in await in_batches(partial(read, store), ids) if lease.TTL >= 0]
 

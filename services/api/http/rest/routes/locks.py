@@ -14,7 +14,7 @@ from quorate.api.http.rest.models import PARTIAL, REVISION, Model, Named
 from quorate.api.http.rest.names import Prefix, lease_text
 from quorate.api.http.rest.routes.leases import in_batches, read_all, visible
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store
+from quorate.api.http.rest.store import Reader, RestStore
 from quorate.keyfiles.writing import field_of
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -102,7 +102,7 @@ def names_of(lease: rpc.LeaseTimeToLiveResponse) -> set[bytes]:
     return {key.removesuffix(ending) for key in lease.keys if key.endswith(ending)}
 
 
-async def _contenders(store: Store, name: bytes) -> tuple[bytes, rpc.RangeResponse]:
+async def _contenders(store: RestStore, name: bytes) -> tuple[bytes, rpc.RangeResponse]:
     """The name of a lock, and the keys that compete for it, the oldest first."""
     start = name + b"/"
     return name, await store.range(

@@ -7,7 +7,7 @@ from pydantic import Field, model_validator
 from quorate.api.http.rest.models import REVISION, UNDERSTOOD, Body, Model
 from quorate.api.http.rest.revisions import OR_TIME, Point, resolve_for_write
 from quorate.api.http.rest.routing import api_router
-from quorate.api.http.rest.store import Reader, Store, Writer
+from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.proto import rpc_pb2 as rpc
 
 router = api_router("Cluster")
@@ -78,7 +78,7 @@ async def defragment(store: Writer) -> Defragmented:
     return Defragmented(before=before.dbSize, after=after.dbSize)
 
 
-async def _alarms(store: Store, request: rpc.AlarmRequest) -> list[Alarm]:
+async def _alarms(store: RestStore, request: rpc.AlarmRequest) -> list[Alarm]:
     """The active alarms, or the ones that the request disarmed."""
     if request.action == rpc.AlarmRequest.GET:
         found = await store.call("Maintenance/Alarm", request, rpc.AlarmResponse)

@@ -14,7 +14,7 @@ from quorate.api.http.rest.models import REVISION, Body, Model, Pair
 from quorate.api.http.rest.names import joined, lease_id
 from quorate.api.http.rest.problems import Problem
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
-from quorate.api.http.rest.store import Store, Writer
+from quorate.api.http.rest.store import RestStore, Writer
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, Code
@@ -174,7 +174,7 @@ async def transact(store: Writer, wanted: Transaction) -> Outcome:
     return Outcome(succeeded=answer.succeeded, revision=answer.header.revision, results=results)
 
 
-async def _measure(store: Store, reads: list[rpc.RangeRequest]) -> None:
+async def _measure(store: RestStore, reads: list[rpc.RangeRequest]) -> None:
     """Raise Problem if the reads of a branch find more than a page. Afterwards it would be too late: storage runs a
     transaction in one piece, and its writes are made.
     """
@@ -187,7 +187,7 @@ async def _measure(store: Store, reads: list[rpc.RangeRequest]) -> None:
             raise Problem(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
 
 
-async def _result(store: Store, response: rpc.ResponseOp) -> Result:
+async def _result(store: RestStore, response: rpc.ResponseOp) -> Result:
     found: dict[str, Any] = {}
     match response.WhichOneof("response"):
         case "response_put":

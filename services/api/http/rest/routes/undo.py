@@ -18,7 +18,7 @@ from quorate.api.http.rest.problems import Problem as Refusal
 from quorate.api.http.rest.problems import kind_of
 from quorate.api.http.rest.revisions import OR_TIME, Point, resolve_for_write
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
-from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, Store
+from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, RestStore
 from quorate.keyfiles import bulk
 from quorate.keyfiles.writing import field_of
 from quorate.proto import explore_pb2 as explore
@@ -123,7 +123,7 @@ async def undo(store: Reader, wanted: Undo) -> Undone:
     return undone
 
 
-async def _changes(store: Store, wanted: Undo, since: int) -> tuple[Batch, int, bool]:
+async def _changes(store: RestStore, wanted: Undo, since: int) -> tuple[Batch, int, bool]:
     """The changes to undo, without values; the revision at which they were read; whether some may be hidden."""
     key = joined("key", wanted.key, wanted.key_base64)
     prefix = joined("prefix", wanted.prefix, wanted.prefix_base64)
@@ -154,7 +154,7 @@ async def _changes(store: Store, wanted: Undo, since: int) -> tuple[Batch, int, 
     return found, question.until, partial
 
 
-async def _preview(store: Store, batches: list[Batch], since: int, undone: Undone) -> None:
+async def _preview(store: RestStore, batches: list[Batch], since: int, undone: Undone) -> None:
     """Add the differences to the answer, with a page of values."""
     undone.differences = []
     room = PAGE_BYTES
@@ -176,7 +176,7 @@ async def _preview(store: Store, batches: list[Batch], since: int, undone: Undon
             undone.differences.append(Difference.of(turned, has_values))
 
 
-async def _check(store: Store, wanted: Undo, batches: list[Batch], revision: int) -> None:
+async def _check(store: RestStore, wanted: Undo, batches: list[Batch], revision: int) -> None:
     """Raise CallFailed for all that would stop the undo halfway, as far as it is known before."""
     pending = [each for batch in batches for each in batch]
     if wanted.to is not None and wanted.previewed is not None:
@@ -196,7 +196,7 @@ async def _check(store: Store, wanted: Undo, batches: list[Batch], revision: int
         raise _refused(newer, 0)
 
 
-async def _restore(store: Store, batches: list[Batch], since: int, revision: int) -> int:
+async def _restore(store: RestStore, batches: list[Batch], since: int, revision: int) -> int:
     """Restore the keys. Returns the revision afterwards, which is `revision` if there are none."""
     restored = 0
     for batch in batches:
@@ -216,14 +216,14 @@ async def _restore(store: Store, batches: list[Batch], since: int, revision: int
     return revision
 
 
-async def _read(store: Store, batch: Batch, revision: int, keys_only: bool = False) -> list[kv_pb2.KeyValue]:
+async def _read(store: RestStore, batch: Batch, revision: int, keys_only: bool = False) -> list[kv_pb2.KeyValue]:
     """The pair of each key at a revision; an empty one for an absent key."""
     reads = [rpc.RangeRequest(key=each.key, revision=revision, keys_only=keys_only) for each in batch]
     answer = await store.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_range=read) for read in reads]))
     return [next(iter(each.response_range.kvs), kv_pb2.KeyValue()) for each in answer.responses]
 
 
-async def _changed(store: Store, batch: Batch) -> list[bytes]:
+async def _changed(store: RestStore, batch: Batch) -> list[bytes]:
     """The keys that are no longer as their difference left them."""
     pairs = zip(batch, await _read(store, batch, 0, keys_only=True), strict=True)
     return [each.key for each, now in pairs if now.mod_revision != _mod_revision(each)]

@@ -20,7 +20,7 @@ from quorate.api.http.rest.names import Prefix, lease_text, query_bytes
 from quorate.api.http.rest.problems import TYPE, Problem
 from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import api_router, paced_json
-from quorate.api.http.rest.store import PAIR_BYTES, Reader, Store, readable_parts
+from quorate.api.http.rest.store import PAIR_BYTES, Reader, RestStore, readable_parts
 from quorate.api.http.rest.watchers import ended, watching
 from quorate.keyfiles.writing import field_of
 from quorate.proto import explore_pb2 as explore
@@ -150,7 +150,13 @@ class Following:
     """The changes of some ranges of keys for one client."""
 
     def __init__(
-        self, store: Store, ranges: list[tuple[bytes, bytes]], partial: bool, previous: bool, values: bool, who: bool
+        self,
+        store: RestStore,
+        ranges: list[tuple[bytes, bytes]],
+        partial: bool,
+        previous: bool,
+        values: bool,
+        who: bool,
     ) -> None:
         self.marks = {"partial": True} if partial else {}
         self._store = store
@@ -282,7 +288,7 @@ class Following:
         return {"size": len(kv.value), **(field_of("value", kv.value) if self._values else {})}
 
 
-async def _readable(store: Store, whole: tuple[bytes, bytes], since: int | None) -> list[tuple[bytes, bytes]]:
+async def _readable(store: RestStore, whole: tuple[bytes, bytes], since: int | None) -> list[tuple[bytes, bytes]]:
     """The ranges to watch for this caller. Each watcher's permission is checked again when it is created."""
     try:
         answer = await store.explore("local" if since is None else "current", rights=explore.Rights())
