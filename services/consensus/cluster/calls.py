@@ -342,7 +342,7 @@ class ClusterCalls:
             if replica.is_leader:
                 self.perform(op, body, answer)
                 return True
-            if core.leader_id == NOBODY or not replica.network.can_forward_to(core.leader_id):
+            if core.leader_id == NOBODY:
                 return False
             self._number += 1
             deadline = system.clock.monotonic() + replica.times.request_s

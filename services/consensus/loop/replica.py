@@ -32,7 +32,7 @@ class Network(Protocol):
         """True if a member is connected, and this one dialled it at its peer URL."""
 
     def can_forward_to(self, member_id: int) -> bool:
-        """False while a proposal or a call for this member would certainly be dropped."""
+        """False while a proposal for this member would certainly be dropped."""
 
     def level_of(self, member_id: int) -> int | None:
         """The level of features (`wire.levels`) that a connected member knows; None if it is not connected."""

@@ -212,7 +212,7 @@ class Peers:
         return peer is not None and peer.links[URGENT].outgoing is not None
 
     def can_forward_to(self, member_id: int) -> bool:
-        """True if the stream for proposals and calls is open. A leader's heartbeats can arrive before that."""
+        """True if the stream for proposals is open. A leader's heartbeats can arrive before that."""
         return self._stream_to(member_id, BULK) is not None
 
     def level_of(self, member_id: int) -> int | None:

@@ -87,7 +87,8 @@ async def test_a_refusal_for_an_earlier_run_rejects_nothing(tmp_path: Path) -> N
     assert failed == 0, "what the leader took would be told as refused"
 
 
-async def test_a_write_and_a_call_wait_for_the_stream_to_a_known_leader(tmp_path: Path) -> None:
+async def test_a_write_waits_for_the_stream_to_a_known_leader_and_a_call_does_not(tmp_path: Path) -> None:
+    """A held call could not be withdrawn, and would overtake a newer one."""
     async with local_member(tmp_path, initial_cluster=TWO, election_timeout=50_000) as made:
         driver = made.driver
         driver.network.can_forward = False
@@ -102,7 +103,7 @@ async def test_a_write_and_a_call_wait_for_the_stream_to_a_known_leader(tmp_path
             made.calls.perform(ClusterOp.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=5).SerializeToString(), [].append)
             api.propose(b"x")
             await until(lambda: driver.proposals.waiting or sent()[0])
-            assert [0, 0] == sent()
+            assert [0, 1] == sent()
             driver.network.can_forward = True
             await until(lambda: [1, 1] == sent())
 
