@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import select
 from contextlib import suppress
+from math import inf
 from typing import Final
 
 from quorate.node.clock import Clock
@@ -37,6 +38,7 @@ from quorate.storage.reads.readers import Readers
 from quorate.storage.reports import EventPublisher, PositionReports, WorkerReports
 from quorate.storage.snapshots import SnapshotRequests
 from quorate.wire import levels, system
+from quorate.wire.identity import NODE
 from quorate.wire.messages import (
     APPLIED,
     DIRECT_REFUSED,
@@ -51,9 +53,11 @@ from quorate.wire.messages import (
     BadBatch,
     EntryKind,
     Kind,
+    Op,
     Part,
     Role,
     chunks_of,
+    commands_of,
 )
 from quorate.wire.sockets import Address, Channel, Endpoint, Message
 from quorate.wire.versions import cluster_version_in
@@ -64,6 +68,7 @@ QUIET_MS: Final = 20  # silence after which an urgent commit follows; a client t
 BACKGROUND_MS: Final = 5  # between two checks whether a checkpoint or the pause after a slice has ended
 RETRY_MS: Final = 1  # a channel is full; retry soon
 IDLE_MS: Final = 500
+PROBES_WAIT_S: Final = 2.0  # an ordinary start ends sooner, so its status shows no older revision
 TOKEN_CHECK_S: Final = 10.0  # expired tokens are refused at once; this check only frees their memory
 
 
@@ -117,6 +122,8 @@ class Service:
         self._started = False  # START was received: entries and reads are valid
         self._current_from = 0  # from START: below this index, clients could see the state go back
         self._held: list[bytes] = []  # local reads that wait for it; the api workers limit their number
+        self._held_probes: list[bytes] = []
+        self._held_since = inf  # of the first of both kinds
         self._role: Role | None = None
         self._tokens_checked = state.now
 
@@ -169,12 +176,12 @@ class Service:
         if batches:
             for channel, messages in batches:
                 self._handle(channel, messages)
-            if self._held:
-                self._answer_held()
             self.publisher.publish(now)
             self.state.store.forget_recent()
             if not self.commits.dirty_since and self.state.is_dirty:
                 self.commits.mark_dirty()
+        if self._held_since != inf:
+            self._answer_held(now)
         self._answer_later_ones()
         if self.answers.waits_for_alarm:
             self.answers.refuse_when_alarmed(self.state.space, now)
@@ -279,7 +286,8 @@ class Service:
                     if self._started and self.state.database.marks.applied_index >= self._current_from:
                         self._answer(body)
                     else:
-                        self._held.append(body)
+                        (self._held_probes if self._is_probe(body) else self._held).append(body)
+                        self._held_since = min(self._held_since, self.state.now)
                 case Kind.DIRECT_READ:
                     self._answer_directly(channel, body)
                 case Kind.DROP_RESULT:
@@ -344,12 +352,28 @@ class Service:
             self._consensus.send(Kind.DIRECT, body)
         self._workers.broadcast(Kind.DIRECT, NO if is_over else YES)
 
-    def _answer_held(self) -> None:
-        """Answer the local reads that waited until this member had applied the commit index of START."""
+    def _answer_held(self, now: float) -> None:
+        """Answer the local reads that waited until this member had applied the commit index of START.
+
+        Without a majority that may never happen. The member is alive then, and operators need its status most.
+        """
+        due: list[bytes] = []
         if self._started and self.state.database.marks.applied_index >= self._current_from:
-            held, self._held = self._held, []
-            for body in held:
-                self._answer(body)
+            due, self._held, self._held_since = self._held, [], inf
+        elif now - self._held_since < PROBES_WAIT_S:
+            return
+        due, self._held_probes = due + self._held_probes, []
+        for body in due:
+            self._answer(body)
+
+    def _is_probe(self, body: bytes) -> bool:
+        """Whether a request shows no key to a client. A database that began empty cannot check a client's rights."""
+        knows_users = self.state.database.marks.applied_index > 0 and (self._is_rebuilt or not self._is_anew)
+        return all(
+            op in (Op.STATUS, Op.RANGE) if identity == NODE else op == Op.STATUS and knows_users
+            for chunk in chunks_of(body)
+            for op, identity, _ in commands_of(chunk.commands)
+        )
 
     def _apply(self, body: bytes) -> None:
         index, term, kind = ENTRY.unpack_from(body)

@@ -7,12 +7,13 @@ import pytest
 
 from harness import deadlines
 from quorate.proto import rpc_pb2
-from quorate.storage import answers, background
+from quorate.storage import answers, background, service
 from quorate.storage.db import database, scrub
 from quorate.storage.machine import corruption
 from quorate.storage.mvcc import kvstore, ranges
 from quorate.storage.reads import flows, scans
 from quorate.wire import errors
+from quorate.wire.identity import NODE
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,
@@ -82,6 +83,29 @@ def test_an_entry_that_was_applied_is_not_applied_again(ring: Ring) -> None:
     results = ring.results(2)
     assert [0, 2] == [number for number, *_ in results]
     assert 3 == ring.state.store.revision
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+@pytest.mark.parametrize("is_started", [True, False])
+def test_a_member_that_waits_for_its_cluster_answers_only_probes(ring, monkeypatch, is_started, has_data):
+    if has_data:
+        ring.entry(put(b"a"))
+        ring.results()
+        ring.until(lambda: not ring.state.is_dirty)
+    ring.stop_storage()
+    ring.start_storage_again()
+    if is_started:
+        ring.index = 9  # only a majority could confirm the entries up to here
+        ring.start()
+    monkeypatch.setattr(service, "PROBES_WAIT_S", 0.0)
+    key = rpc_pb2.RangeRequest(key=b"a").SerializeToString()
+    status, read = pack_command(Op.STATUS, b""), pack_command(Op.RANGE, key)
+    own_status, own_read = pack_command(Op.STATUS, b"", NODE), pack_command(Op.RANGE, key, NODE)
+    chunks = [[read], [own_status, read], [pack_command(Op.HASH, b"", NODE)], [status], [own_status], [own_read]]
+    for number, commands in enumerate(chunks):
+        ring.read(*commands, number=number, kind=Kind.LOCAL)
+    expected = [3, 4, 5] if has_data else [4, 5]
+    assert expected == [number for number, *_ in ring.results(len(expected))]
 
 
 def test_after_a_restart_local_reads_wait_for_the_replay(ring: Ring) -> None:

@@ -105,10 +105,11 @@ class Ring:
         self.writes = Lane(Kind.PROPOSE, self.consensus)
         self.reads = Lane(Kind.READ, self.consensus)
         self.local = Lane(Kind.LOCAL, self.storage)
+        self.probes = Lane(Kind.LOCAL, self.storage)  # storage answers their chunks even while it holds other reads
         self.slow_reads = Lane(Kind.LOCAL, self.storage, is_untimed=True)
         for channel in (self.consensus, self.storage):
             channel.watch_for_loss()
-        self._lanes = (self.writes, self.reads, self.local, self.slow_reads)
+        self._lanes = (self.writes, self.reads, self.local, self.probes, self.slow_reads)
         self._cluster = Lane(Kind.CLUSTER_CALL, self.consensus)
         endpoint.when_opened(self._on_open)
         self._loop.add_reader(endpoint.fileno(), self._on_readable)

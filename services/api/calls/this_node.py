@@ -61,7 +61,7 @@ class ThisNode:
         ring = self._ring
 
         def start(done: Done) -> None:
-            ring.add(ring.local if serializable else ring.reads, Op.RANGE, body, done, identity=NODE)
+            ring.add(ring.probes if serializable else ring.reads, Op.RANGE, body, done, identity=NODE)
 
         await self._call(start)
 

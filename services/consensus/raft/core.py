@@ -341,10 +341,10 @@ class RaftCore:
         """Storage applied this entry before a restart, so it is committed, although the disk has an older commit index.
 
         A new leader may have no other way to learn this: if its majority needs a snapshot, it commits nothing until it
-        has sent one, and the snapshot is at this index. A member without a leader has none either, and its storage
-        answers nothing until then, not even its status. Other members learn the commit index from their leader.
+        has sent one, and the snapshot is at this index. Other members must wait for their leader: a database on which
+        `--force-new-cluster` ran has applied entries that the cluster never committed.
         """
-        if (self.awaits_commit or self.leader_id == NOBODY) and self.term_at(index) == term:
+        if self.awaits_commit and self.term_at(index) == term:
             self._state.advance_commit(index)
 
     def replay_from(self, applied_index: int) -> None:

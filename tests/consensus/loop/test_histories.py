@@ -78,18 +78,18 @@ async def test_a_database_of_another_history_is_set_aside(tmp_path: Path) -> Non
             await grown(anew.state, 1)
 
 
-async def test_a_member_without_a_leader_serves_a_database_that_is_ahead_of_the_recorded_commit(tmp_path: Path) -> None:
-    """The log records the commit index late, so a stop or a crash can leave it behind the database."""
+async def test_a_member_without_a_leader_commits_nothing_because_its_database_has_applied_it(tmp_path: Path) -> None:
+    """`--force-new-cluster` applies an uncommitted end of the log under its old indexes and terms."""
     async with member(tmp_path, initial_cluster=TWO) as driver:
         (other,) = driver.membership.members.keys() - {driver.member_id}
         entries = [Entry(index, 1, EntryKind.NOOP, b"") for index in (1, 2, 3)]
         driver.enqueue([Append(other, driver.member_id, 1, 0, 0, 0, entries)])
         await until(lambda: driver.core.stable_index == 3)
     async with member(tmp_path, initial_cluster=TWO) as driver:
-        assert 0 == driver.core.commit_index
-        with PlacedStorage(tmp_path, [], 2, 1) as storage:
-            await until(lambda: storage.starts)
-        assert 2 == driver.core.commit_index
+        with PlacedStorage(tmp_path, [], 2, 1):
+            await until(lambda: driver.stream.connections)
+            driver.stream.recall_commit()
+            assert 0 == driver.core.commit_index
 
 
 async def test_a_single_member_with_a_foreign_database_ends_with_one_sentence(tmp_path: Path) -> None:
