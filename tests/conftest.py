@@ -1,8 +1,10 @@
 """Settings for all tests."""
 
 import asyncio
+import gc
 import inspect
 import os
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,17 @@ TESTS = Path(__file__).parent
 SLOW = ("client", "cluster", "conformance", "console", "ctl", "discovery", "proxy", "simulation", "testing")
 # Seconds after which an `async def` test of these folders has missed its deadline. Others have only pytest's limit.
 DEADLINES_S = {"api": 40.0, "consensus/peers": 30.0}
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector off the collected tests. Searching them costs a quarter of the collection's time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
