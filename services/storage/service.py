@@ -123,7 +123,7 @@ class Service:
         self._current_from = 0  # from START: below this index, clients could see the state go back
         self._held: list[bytes] = []  # local reads that wait for it; the api workers limit their number
         self._held_probes: list[bytes] = []
-        self._held_since = inf  # of the first of both kinds
+        self._held_since = inf  # when the first read or probe was held
         self._role: Role | None = None
         self._tokens_checked = state.now
 

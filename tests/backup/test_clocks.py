@@ -13,7 +13,7 @@ from quorate.backup.shipping.duty import Backlog, Duty
 from quorate.backup.shipping.verifier import Verifier
 from tests.backup.world import write
 
-pytestmark = pytest.mark.slow  # hours of simulated time
+pytestmark = pytest.mark.slow  # each case ships and restores a whole backup
 
 DAY_S = 86400
 STEPS_S = [-400 * DAY_S, -3600, -20, 20, 3600, 8 * DAY_S]
