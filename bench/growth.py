@@ -1,17 +1,19 @@
 """`python -m bench.growth`: one node with a million small keys and with ten million, and puts beside each long task."""
 
 import argparse
-import subprocess
+import asyncio
+import os
 import sys
-import threading
 import time
-from array import array
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
+from itertools import repeat
+from multiprocessing import get_context
 from pathlib import Path
 from typing import Final
 from urllib.request import ProxyHandler, build_opener
 
+from bench import load
 from bench.cases.basic import (
     BIG_QUOTA,
     CALL_S_MAX,
@@ -23,9 +25,9 @@ from bench.cases.basic import (
     preload,
     wait_until_idle,
 )
-from bench.generator import engine, http2, messages, unary
+from harness.callers import blocking, messages
 from harness.nodes import servers
-from quorate.testing.ports import HOST
+from quorate.proto import rpc_pb2
 
 VALUE: Final = bytes(range(16))
 REWRITTEN_SHARE: Final = 10  # one key of so many gets a second version, which the compaction deletes
@@ -54,21 +56,15 @@ def timed(work: Callable[[], object]) -> float:
 
 def beside_puts(node: servers.Node, work: Callable[[], object]) -> tuple[float, float]:
     """The seconds that the work takes, and the p99 in milliseconds of puts at a fixed rate meanwhile."""
-    body = http2.grpc_message(messages.put(b"beside", VALUE))
-    channels = [
-        engine.connect(HOST, node.client_port, http2.Connection(messages.KV_PUT, node.endpoint))
-        for _ in range(CONNECTIONS)
-    ]
-    over = threading.Event()
-    with engine.Engine(channels, lambda: body) as driver, ThreadPoolExecutor(1) as thread:
-        puts = thread.submit(driver.open_loop, PUT_RATE, CALL_S_MAX, 0, over.is_set)
-        try:
-            took_s = timed(work)
-        finally:
-            over.set()
-        outcome = puts.result()
-    assert not outcome.errors, outcome.first_error
-    return took_s, unary.percentile(array("q", sorted(outcome.latencies)), 0.99)
+
+    async def both() -> tuple[float, float]:
+        puts = repeat(messages.put(b"beside", VALUE))
+        async with load.connected([node.endpoint], CONNECTIONS) as channels:
+            working = asyncio.create_task(asyncio.to_thread(timed, work))
+            took_s = await load.latencies_s(channels, messages.KV_PUT, puts, lambda: not working.done(), PUT_RATE)
+        return working.result(), load.percentile_ms(took_s, 0.99)
+
+    return asyncio.run(both())
 
 
 def click(node: servers.Node, paths: tuple[str, ...] = CLICKS) -> None:
@@ -79,9 +75,9 @@ def click(node: servers.Node, paths: tuple[str, ...] = CLICKS) -> None:
 
 
 def download(node: servers.Node) -> None:
-    """Take a backup in a separate process and discard it."""
-    command = ["nice", "-n", str(POLITE), sys.executable, "-m", "bench.generator.snapshot", node.endpoint]
-    subprocess.run(command, check=True, cwd=servers.ROOT, timeout=CALL_S_MAX)
+    """Take a backup and discard it, in a separate process."""
+    with ProcessPoolExecutor(1, get_context("spawn"), os.nice, (POLITE,)) as process:
+        process.submit(blocking.download, node.endpoint, messages.SNAPSHOT, b"", CALL_S_MAX).result()
 
 
 def measure(keys: int, parent: Path) -> dict[str, float]:
@@ -90,7 +86,7 @@ def measure(keys: int, parent: Path) -> dict[str, float]:
         (node,) = cluster.nodes
 
         def call(path: str, message: bytes) -> bytes:
-            return engine.call(HOST, node.client_port, path, message, CALL_S_MAX)
+            return blocking.call(node.endpoint, path, message, CALL_S_MAX)
 
         def start() -> None:
             node.start()
@@ -101,7 +97,7 @@ def measure(keys: int, parent: Path) -> dict[str, float]:
         page = messages.range_(LIST_PREFIX, b"list0", limit=100)
         figures["list of 100, ms"] = timed(lambda: [call(messages.KV_RANGE, page) for _ in range(LISTS)]) / LISTS * 1e3
         preload(node, keys // REWRITTEN_SHARE, VALUE)
-        compact = messages.number(1, node.status()["revision"]) + messages.number(2, 1)
+        compact = rpc_pb2.CompactionRequest(revision=node.status()["revision"], physical=True).SerializeToString()
         click(node, ("status",))  # the first request loads the web framework
         wait_until_idle(cluster)
         puts = {"nothing": beside_puts(node, lambda: time.sleep(IDLE_S))[1]}

@@ -8,11 +8,10 @@ from pathlib import Path
 from typing import Final
 
 from bench.cases.basic import BIG_QUOTA, CALL_S_MAX, Case, Context, Figures, Goal, fill, generator
-from bench.generator import engine, messages
+from harness.callers import blocking, messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
 from quorate.node.backup_state import BackupState
-from quorate.testing.ports import HOST
 
 CHANGES_PER_MEGABYTE: Final = 100  # 100,000 after a gigabyte
 CHANGES_IN_FLIGHT: Final = 100
@@ -71,7 +70,7 @@ def _restores(context: Context, megabytes: int) -> tuple[float, float]:
         _wait_shipped(cluster)
         changes = range(megabytes * CHANGES_PER_MEGABYTE)
         puts = (messages.put(b"changed/%08d" % number, bytes(256)) for number in changes)
-        for _ in engine.pipeline(HOST, node.client_port, messages.KV_PUT, puts, CHANGES_IN_FLIGHT):
+        for _ in blocking.pipeline(node.endpoint, messages.KV_PUT, puts, CHANGES_IN_FLIGHT):
             pass
         _wait_shipped(cluster)
         cluster.stop()

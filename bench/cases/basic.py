@@ -11,16 +11,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from bench.generator import engine, messages
+from harness.callers import blocking, messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
-from quorate.testing.ports import HOST
 
 Figures = Mapping[str, float]
 
 LIST_PREFIX: Final = b"list/"
 PUTS_PER_TXN: Final = 100
-TXN_BYTES: Final = 60_000  # fits into the window of an HTTP/2 stream
+TXN_BYTES: Final = 60_000
 TXNS_IN_FLIGHT: Final = 8
 BIG_QUOTA: Final = ("--quota-backend-bytes", str(8 * 2**30))
 MIB: Final = 2**20
@@ -79,7 +78,7 @@ class Case:
 def generator(context: Context, node: servers.Node, workload: str, *options: str) -> list[str]:
     """The arguments of Python that run the load generator against a node for one measurement."""
     times = ("--seconds", str(context.seconds), "--warmup", str(context.warmup))
-    return ["-m", "bench.generator.unary", workload, "--endpoints", node.endpoint, *times, *options]
+    return ["-m", "bench.load", workload, "--endpoints", node.endpoint, *times, *options]
 
 
 def list_key(number: int) -> bytes:
@@ -92,7 +91,7 @@ def put_all(node: servers.Node, keys: Sequence[bytes], value: bytes) -> None:
     put_bytes = max(map(len, keys), default=1) + len(value)
     step = max(1, min(PUTS_PER_TXN, TXN_BYTES // put_bytes))
     txns = (messages.txn_puts(keys[first : first + step], value) for first in range(0, len(keys), step))
-    for _ in engine.pipeline(HOST, node.client_port, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
+    for _ in blocking.pipeline(node.endpoint, messages.KV_TXN, txns, TXNS_IN_FLIGHT):
         pass
 
 

@@ -16,7 +16,7 @@ from typing import Final
 import grpc
 
 from bench.cases.basic import Case, Context, Figures, Goal, fill
-from bench.generator import messages
+from harness.callers import messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import page

@@ -20,12 +20,12 @@ import grpc
 
 from bench.cases import go_client
 from bench.cases.basic import BIG_QUOTA, LIST_PREFIX, POLITE, Case, Context, Figures, Goal, preload
-from bench.generator import messages
+from harness.callers import messages
 from harness.nodes import servers
+from quorate.proto import rpc_pb2
 
 PAUSE_S: Final = 0.005  # of the quiet client after each call
 TTL_S: Final = 2  # the shortest lease with the default election timeout
-TTL_FIELD: Final = 3  # of LeaseKeepAliveResponse
 RENEW_S: Final = TTL_S / 3  # as the Go client does
 CALL_S_MAX: Final = 60.0
 CALLS_MIN: Final = 2  # for a percentile
@@ -98,14 +98,15 @@ def _keeping_leases(channel: grpc.Channel) -> Iterator[list[int]]:
 
     def renewals(lease_id: int) -> Iterator[bytes]:
         while not ended.wait(RENEW_S):
-            yield messages.lease_keep_alive(lease_id)
+            yield rpc_pb2.LeaseKeepAliveRequest(ID=lease_id).SerializeToString()
 
     def keep() -> None:
         while not ended.is_set():
             lease_id = len(lost) + 1
-            channel.unary_unary(messages.LEASE_GRANT)(messages.lease_grant(TTL_S, lease_id), timeout=CALL_S_MAX)
+            grant = rpc_pb2.LeaseGrantRequest(TTL=TTL_S, ID=lease_id).SerializeToString()
+            channel.unary_unary(messages.LEASE_GRANT)(grant, timeout=CALL_S_MAX)
             answers = channel.stream_stream(messages.LEASE_KEEP_ALIVE)(renewals(lease_id))
-            if not all(messages.first_number(answer, TTL_FIELD) for answer in answers):
+            if not all(rpc_pb2.LeaseKeepAliveResponse.FromString(answer).TTL for answer in answers):
                 answers.cancel()
                 lost.append(lease_id)
 

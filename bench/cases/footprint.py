@@ -8,7 +8,7 @@ from http import HTTPStatus
 from typing import Final
 
 from bench.cases.basic import BIG_QUOTA, LIST_PREFIX, MIB, Case, Context, Figures, Goal, generator, list_key, preload
-from bench.generator import messages
+from harness.callers import messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import page

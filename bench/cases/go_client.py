@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.cases.basic import BIG_QUOTA, Case, Context, Figures, Goal
-from bench.generator import messages
+from harness.callers import messages
 from harness.nodes import secure, servers
 from harness.programs import go
 from harness.tls.authority import Authority

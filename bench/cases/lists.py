@@ -7,9 +7,8 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final
 
 from bench.cases.basic import BIG_QUOTA, MIB, Case, Context, Figures, Goal, put_all
-from bench.generator import engine, messages
+from harness.callers import blocking, messages
 from harness.nodes import processes, servers
-from quorate.testing.ports import HOST
 
 KEYS: Final = 20_000
 KEYS_QUICK: Final = 200
@@ -50,8 +49,8 @@ def long_lists(context: Context) -> Figures:
         before = node.usage()
         peak_bytes = idle_bytes = processes.anonymous_bytes(node.mark)
         with ThreadPoolExecutor(LONG_LISTS) as clients:
-            call = (HOST, node.client_port, messages.KV_RANGE, messages.range_(PREFIX, END))
-            downloads = [clients.submit(engine.download, *call) for _ in range(LONG_LISTS)]
+            call = (node.endpoint, messages.KV_RANGE, messages.range_(PREFIX, END))
+            downloads = [clients.submit(blocking.download, *call) for _ in range(LONG_LISTS)]
             while wait(downloads, SAMPLE_S).not_done:
                 peak_bytes = max(peak_bytes, processes.anonymous_bytes(node.mark))
         (_size,) = {download.result() for download in downloads}
@@ -67,7 +66,7 @@ def _median_ms(node: servers.Node, question: bytes) -> float:
     times = []
     for _ in range(REPEATS):
         began = time.perf_counter()
-        engine.download(HOST, node.client_port, messages.KV_RANGE, question)
+        blocking.download(node.endpoint, messages.KV_RANGE, question)
         times.append(time.perf_counter() - began)
     return statistics.median(times) * 1e3
 

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 from typing import Final
 
@@ -49,10 +50,11 @@ def questions(context: Context) -> Figures:
 
 
 def _p99_ms_beside(puts: list[str], node: servers.Node, target: str, body: object) -> float:
-    with servers.load_beside(puts) as load:
-        while load.poll() is None:
+    with ThreadPoolExecutor(1) as thread:
+        load = thread.submit(servers.load, puts)
+        while not load.done():
             _ask(node, target, body)
-        return float(json.loads(load.communicate()[0])["p99_ms"])
+    return load.result()["p99_ms"]
 
 
 def _ask(node: servers.Node, target: str, body: object) -> None:

@@ -1,13 +1,12 @@
 """The case with very many watchers, each on a key of its own."""
 
-import json
+import asyncio
 from typing import Final
 
+from bench import load
 from bench.cases.basic import Case, Context, Figures, Goal, generator, put_all
-from bench.generator import messages, unary
-from bench.generator.streams import Streams
+from harness.callers import messages
 from harness.nodes import servers
-from quorate.testing.ports import HOST
 
 WATCHERS: Final = 100_000
 WATCHERS_QUICK: Final = 2_000
@@ -16,22 +15,22 @@ CONNECTIONS: Final = 100
 
 def many_watchers(context: Context) -> Figures:
     """Puts of watched keys with and without the watchers, and the memory of the watchers. All keys exist before."""
-    keys = unary.keys(unary.PREFIX, WATCHERS_QUICK if context.quick else WATCHERS)
+    keys = load.keys(load.PREFIX, WATCHERS_QUICK if context.quick else WATCHERS)
     with servers.running(context.product, 1, context.parent) as cluster:
         (node,) = cluster.nodes
-        put_all(node, keys, unary.VALUE)
+        put_all(node, keys, load.VALUE)
         puts = generator(context, node, "put", "--space", str(len(keys)))
         without = servers.load(puts)["throughput"]
         before = cluster.usage().rss_bytes
-        with Streams([(HOST, node.client_port)], messages.WATCH, CONNECTIONS) as streams:
-            streams.watch(keys)
-            weight = cluster.usage().rss_bytes - before
-            with servers.load_beside(puts) as load:
-                while load.poll() is None:
-                    for stream in streams.readable():
-                        stream.receive()
-                watched = json.loads(load.communicate()[0])["throughput"]
-    return {"kept": watched / without, "throughput": watched, "watcher_bytes": max(weight, 0) / len(keys)}
+        weight, watched = asyncio.run(_beside_watchers(node, keys, puts))
+    return {"kept": watched / without, "throughput": watched, "watcher_bytes": max(weight - before, 0) / len(keys)}
+
+
+async def _beside_watchers(node: servers.Node, keys: list[bytes], puts: list[str]) -> tuple[int, float]:
+    """The memory of the node with its watchers, and then the throughput."""
+    creates = [[messages.watch_create(key) for key in keys[first::CONNECTIONS]] for first in range(CONNECTIONS)]
+    async with load.watching([node.endpoint], creates):
+        return node.usage().rss_bytes, (await asyncio.to_thread(servers.load, puts))["throughput"]
 
 
 WATCHER_CASES: Final = (

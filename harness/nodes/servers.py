@@ -19,13 +19,13 @@ from typing import Final, Self
 from urllib.error import URLError
 from urllib.request import urlopen
 
-from bench.generator import engine, messages
-from bench.generator.http2 import ProtocolError
+from harness.callers import blocking, messages
 from harness.deadlines import POLL_S, MissedDeadline
 from harness.nodes import processes
 from harness.programs import reference
+from quorate.proto import rpc_pb2
 from quorate.testing.members import Member, NotReadyError
-from quorate.testing.ports import HOST, free_ports
+from quorate.testing.ports import free_ports
 
 READY_WITHIN_S: Final = 60.0
 QUIET: Final = ("--log-level", "warn")
@@ -158,8 +158,8 @@ class Node(Member):
         last = "nothing tried"
         while time.monotonic() < deadline:
             try:
-                return engine.call(HOST, self.client_port, path, message, timeout_s=5.0, context=self.context)
-            except (OSError, ProtocolError) as error:
+                return blocking.call(self.endpoint, path, message, timeout_s=5.0, context=self.context)
+            except blocking.FAILURES as error:
                 last = repr(error)
             if self.process is not None and self.process.poll() is not None:
                 ended = f"ended with status {self.process.returncode}"
@@ -169,19 +169,19 @@ class Node(Member):
 
     def call(self, path: str, message: bytes) -> bytes:
         """Make one unary call to this member."""
-        return engine.call(HOST, self.client_port, path, message, context=self.context)
+        return blocking.call(self.endpoint, path, message, context=self.context)
 
     def status(self) -> dict[str, int]:
         """The numbers of Maintenance.Status that tests need."""
-        answer = self.call(messages.STATUS, b"")
-        header = next(v for f, v in messages.fields(answer) if f == 1 and isinstance(v, bytes))
+        answer = rpc_pb2.StatusResponse.FromString(self.call(messages.STATUS, b""))
         return {
-            "member_id": messages.first_number(header, 2),
-            "revision": messages.first_number(header, 3),
-            "db_size": messages.first_number(answer, 3),
-            "leader": messages.first_number(answer, 4),
-            "term": messages.first_number(answer, 6),
-            "applied_index": messages.first_number(answer, 7),
+            "cluster_id": answer.header.cluster_id,
+            "member_id": answer.header.member_id,
+            "revision": answer.header.revision,
+            "db_size": answer.dbSize,
+            "leader": answer.leader,
+            "term": answer.raftTerm,
+            "applied_index": answer.raftAppliedIndex,
         }
 
     def metric(self, name: str) -> float:
@@ -246,7 +246,7 @@ class Cluster:
         """The member that all members name as the leader."""
         deadline = time.monotonic() + within_s
         while time.monotonic() < deadline:
-            with suppress(OSError, ProtocolError):
+            with suppress(*blocking.FAILURES):
                 states = [node.status() for node in self.nodes]
                 agreed = {state["leader"] for state in states}
                 for node, state in zip(self.nodes, states, strict=True):
@@ -316,27 +316,12 @@ def machine() -> str:
     )
 
 
-@contextmanager
-def load_beside(arguments: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
-    """A load generator that runs during the block, with pipes to its input and from its output."""
-    with subprocess.Popen(
-        [sys.executable, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=ROOT
-    ) as generator:
-        try:
-            yield generator
-        finally:
-            generator.kill()
-
-
 def load(arguments: Sequence[str]) -> dict[str, float]:
     """Run the load generator as a process of its own and return its figures."""
     ran = subprocess.run(
         [sys.executable, *arguments], capture_output=True, text=True, check=False, cwd=ROOT, timeout=600
     )
-    try:
-        figures: dict[str, float] = json.loads(ran.stdout.splitlines()[-1])
-    except (IndexError, ValueError):
-        raise NotReadyError(f"{' '.join(arguments)}: {ran.stderr[-2000:]}") from None
     if ran.returncode:
-        raise NotReadyError(f"{' '.join(arguments)}: {figures}")
+        raise NotReadyError(f"{' '.join(arguments)}: {ran.stderr[-2000:]}")
+    figures: dict[str, float] = json.loads(ran.stdout)
     return figures

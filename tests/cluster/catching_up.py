@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from bench.generator import engine, messages
+from harness.callers import blocking, messages
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
-from quorate.testing.ports import HOST
 
 WRITES = 50_000
 WINDOW = 1_000
@@ -20,7 +19,7 @@ CATCHES_UP_WITHIN_S = 120.0  # not a guarantee: other tests may share the machin
 def write_much(node: Node, count: int = WRITES) -> None:
     """Put this many values over a few thousand keys, with many calls in parallel."""
     puts = (messages.put(b"many/%d" % (number % KEYS), b"%d %s" % (number, VALUE)) for number in range(count))
-    answered = sum(1 for _ in engine.pipeline(HOST, node.client_port, messages.KV_PUT, puts, WINDOW))
+    answered = sum(1 for _ in blocking.pipeline(node.endpoint, messages.KV_PUT, puts, WINDOW))
     assert answered == count
 
 
@@ -45,7 +44,7 @@ def revision_of(node: Node) -> int:
 def same_everywhere(cluster: Cluster) -> None:
     """Check that all members reach one revision and have the same hash up to it."""
     answer = cluster.leader().wait_answer(messages.KV_PUT, messages.put(b"last", b"1"))
-    last = messages.header_revision(answer)
+    last = rpc_pb2.PutResponse.FromString(answer).header.revision
     wait_until(
         lambda: all(revision_of(node) >= last for node in cluster.nodes),
         f"all members reach revision {last}",

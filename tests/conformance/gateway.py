@@ -12,7 +12,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Final
 
-from bench.generator import messages
+from harness.callers import messages
 from harness.nodes import servers
 from quorate.testing.ports import HOST
 from tests.conformance import normalise
@@ -87,10 +87,9 @@ def play(name: str, product: servers.Product) -> str:
         node = cluster.nodes[0]
         node.start()
         node.wait_answer(messages.KV_RANGE, messages.range_(b"a"))
-        answer = node.call(messages.STATUS, b"")
-        header = next(v for f, v in messages.fields(answer) if f == 1 and isinstance(v, bytes))
+        status = node.status()
         names = normalise.Names(
-            {messages.first_number(header, 1): "<cluster>", messages.first_number(header, 2): "<member1>"},
+            {status["cluster_id"]: "<cluster>", status["member_id"]: "<member1>"},
             {node.endpoint: "<client1>", f"{HOST}:{node.peer_port}": "<peer1>"},
         )
         gateway = Gateway(node, names)

@@ -38,8 +38,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from bench.generator import messages
 from harness import deadlines
+from harness.callers import messages
 from harness.deadlines import wait_until
 from harness.nodes import servers
 from quorate.proto import rpc_pb2
@@ -293,8 +293,7 @@ def _has_final_storage_version(node: servers.Node) -> bool:
 def _session(kind: type[Session], etcdctl: tuple[str, ...], cluster: servers.Cluster, directory: Path) -> Session:
     leader = cluster.leader()
     status = {node.name: node.status() for node in cluster.nodes}
-    header = next(v for f, v in messages.fields(leader.call(messages.STATUS, b"")) if f == 1 and isinstance(v, bytes))
-    known = {messages.first_number(header, 1): "<cluster>"}
+    known = {leader.status()["cluster_id"]: "<cluster>"}
     texts = {}
     variables = {"$": "$", "EP": ",".join(cluster.endpoints), "LEADER": leader.endpoint, "DIR": str(directory)}
     texts[str(directory)] = "<dir>"

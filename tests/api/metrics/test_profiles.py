@@ -8,24 +8,23 @@ from collections import Counter
 
 import pytest
 
-from bench.generator import messages
 from harness.nodes.cluster import quorate_cluster
 from quorate.api.metrics import profiles
 from quorate.wire import varints
 
 
 def strings(profile: bytes) -> list[bytes]:
-    return [value for field, value in messages.fields(profile) if field == 6 and isinstance(value, bytes)]
+    return [value for field, value in varints.all_fields(profile) if field == 6 and isinstance(value, bytes)]
 
 
 def test_a_profile_names_functions_with_their_time() -> None:
     stack = (("inner", "a.py", 3), ("outer", "b.py", 300))
     packed = profiles.pack(Counter({stack: 5}), 1, 2)
     assert strings(packed) == [b"", b"samples", b"count", b"wall", b"nanoseconds", b"inner", b"a.py", b"outer", b"b.py"]
-    (sample,) = [value for field, value in messages.fields(packed) if field == 2]
+    (sample,) = [value for field, value in varints.all_fields(packed) if field == 2]
     assert isinstance(sample, bytes)
-    assert list(messages.fields(sample)) == [(1, b"\x01\x02"), (2, b"\x05" + varints.varint(50_000_000))]
-    assert len([field for field, _ in messages.fields(packed) if field in (4, 5)]) == 4
+    assert list(varints.all_fields(sample)) == [(1, b"\x01\x02"), (2, b"\x05" + varints.varint(50_000_000))]
+    assert len([field for field, _ in varints.all_fields(packed) if field in (4, 5)]) == 4
 
 
 def test_a_recording_sees_what_other_threads_do() -> None:

@@ -9,5 +9,5 @@ def test_reads_without_a_pause_do_not_cost_the_leader_its_role(tmp_path):
         term = leader.status()["term"]
         # The generator writes its key first, then reads for three election timeouts.
         reads = ("range", "--endpoints", leader.endpoint, "--connections", "1", "--seconds", "3", "--warmup", "0")
-        assert 0 == servers.load(["-m", "bench.generator.unary", *reads])["errors"]
+        assert servers.load(["-m", "bench.load", *reads])["throughput"]  # a failed call raises
         assert term == leader.status()["term"]

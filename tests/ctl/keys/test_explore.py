@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.generator import engine, messages
+from harness.callers import blocking, messages
 from harness.deadlines import wait_until
 from harness.nodes.cluster import quorate_cluster
 from quorate.client import Client
@@ -134,12 +134,11 @@ def test_a_key_that_is_no_plain_text_is_quoted(ctl: Ctl) -> None:
 
 
 def test_a_profile_becomes_a_table_or_a_picture(ctl: Ctl, endpoint: str, tmp_path: Path) -> None:
-    host, port = endpoint.split(":")
     with ThreadPoolExecutor(1) as thread:
         profile = thread.submit(ctl, "profile", "api", "--seconds", "1", "-w", "json")
         # Samples meet a process only while it works, and single calls leave it idle for most of the time.
         reads = takewhile(lambda _: not profile.done(), repeat(messages.range_(b"profiled")))
-        assert all(engine.pipeline(host, int(port), messages.KV_RANGE, reads, window=100))
+        assert all(blocking.pipeline(endpoint, messages.KV_RANGE, reads, window=100))
     assert "calls/ring:Ring." in profile.result()
     picture = tmp_path / "api.svg"
     ctl("profile", "api", "--seconds", "1", "--svg", str(picture))
