@@ -30,6 +30,8 @@ STREAM_WINDOW: Final = 4 << 20  # of one stream in flight: 4 ms at 1 GB/s
 HEADER_BYTES_MAX: Final = 64 << 10
 STREAM_ID_LAST: Final = frames.STREAM_ID_LARGEST - 2
 NO_TABLE: Final = b"\x20"  # sets the size of the dynamic table to 0: RFC 7541, section 6.3
+INDEXED: Final = 0x80  # marks a field that is only an index, and leaves the table as it is: RFC 7541, section 6.1
+DECODED_MAX: Final = 16
 
 
 class ProtocolError(Exception):
@@ -37,7 +39,7 @@ class ProtocolError(Exception):
 
 
 class Headers(NamedTuple):
-    """Headers or trailers of an answer; `ends` if nothing follows on the stream."""
+    """Headers or trailers of an answer; `ends` if nothing follows on the stream. `fields` must not be changed."""
 
     stream_id: int
     fields: dict[str, str]
@@ -107,6 +109,7 @@ class Http2Session:
         self.streams_max = WINDOW_LARGEST
         self.is_exhausted = False  # no more streams can be opened
         self._decoder = Decoder(max_header_list_size=HEADER_BYTES_MAX)
+        self._decoded: dict[bytes, dict[str, str]] = {}  # blocks of indexes alone, since the table last changed
         self._next_id = 1
         self._streams: dict[int, _Stream] = {}
         self._window = WINDOW_DEFAULT
@@ -241,11 +244,21 @@ class Http2Session:
         assert self._block is not None
         stream_id, first_flags, block = self._block
         self._block = None
+        events.append(Headers(stream_id, self._fields(bytes(block)), bool(first_flags & END_STREAM)))
+
+    def _fields(self, block: bytes) -> dict[str, str]:
+        """Decode a block. The usual ones only name table entries, and decoding them would be a third of a call."""
+        if (fields := self._decoded.get(block)) is not None:
+            return fields
         try:
-            fields = {str(name): str(value) for name, value in self._decoder.decode(bytes(block))}
+            fields = {str(name): str(value) for name, value in self._decoder.decode(block)}
         except (HPACKError, UnicodeDecodeError) as error:
             raise ProtocolError(f"a header block cannot be read: {error}") from error
-        events.append(Headers(stream_id, fields, bool(first_flags & END_STREAM)))
+        if len(self._decoded) < DECODED_MAX and all(byte & INDEXED for byte in block):
+            self._decoded[block] = fields
+        else:
+            self._decoded.clear()
+        return fields
 
     def _consume_connection(self, size: int) -> None:
         self._consumed += size

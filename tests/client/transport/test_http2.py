@@ -12,13 +12,16 @@ import h2.connection
 import h2.events
 import h2.exceptions
 import h2.settings
+import hpack
 import pytest
 from hypothesis import given, strategies
 
 from quorate.client import AsyncClient, ChannelOptions, Client, EtcdError, LateError, OutcomeUnknownError, errors
 from quorate.client.transport.attempts import FRESH_S
 from quorate.client.transport.channel import TIMEOUT_UNITS, grpc_timeout
+from quorate.client.transport.http2 import Http2Session
 from quorate.ctl import quoratectl
+from quorate.proto import frames
 from quorate.proto import rpc_pb2 as rpc
 
 GRPC = [(":status", "200"), ("content-type", "application/grpc")]
@@ -240,3 +243,12 @@ def test_a_watcher_notices_another_history_and_tolerates_a_member_that_lags(resu
                 next(responses)
         else:
             assert next(responses).events[0].kv.mod_revision == 10
+
+
+@given(strategies.lists(strategies.dictionaries(strategies.sampled_from("abc"), strategies.sampled_from("xyz"))))
+def test_a_repeated_header_block_is_read_with_the_table_of_its_time(blocks):
+    encoder, session = hpack.Encoder(), Http2Session()
+    encoder.header_table_size = 100  # two fields, so that indexes change their meaning
+    for fields in (fields for each in blocks for fields in (each, each)):
+        (event,) = session.receive(frames.frame(frames.HEADERS, frames.END_HEADERS, 1, encoder.encode(fields)))
+        assert event.fields == fields
