@@ -144,10 +144,10 @@ format: $(DEVELOPED) ## format the code and apply automatic fixes
 	$(BIN)/ruff format .
 
 proto: $(DEVELOPED) ## generate code from the .proto files
-	$(BIN)/python -m quorate.proto.generate
+	$(BIN)/python -m harness.generators.protobuf
 
 proto-check: $(DEVELOPED) ## check that the generated code matches the .proto files
-	$(BIN)/python -m quorate.proto.generate --check
+	$(BIN)/python -m harness.generators.protobuf --check
 
 vendor: ## download the console's libraries and Kubernetes' field names at their pinned versions; needs npm and Go
 	.ci/vendor

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from itertools import repeat
 from multiprocessing import get_context
 from pathlib import Path
@@ -74,16 +75,13 @@ def click(node: servers.Node, paths: tuple[str, ...] = CLICKS) -> None:
             answer.read()
 
 
-def download(node: servers.Node) -> None:
-    """Take a backup and discard it, in a separate process."""
-    with ProcessPoolExecutor(1, get_context("spawn"), os.nice, (POLITE,)) as process:
-        process.submit(blocking.download, node.endpoint, messages.SNAPSHOT, b"", CALL_S_MAX).result()
-
-
 def measure(keys: int, parent: Path) -> dict[str, float]:
     """All figures of one size, by the title of their row."""
-    with servers.running(servers.quorate(), 1, parent, BIG_QUOTA) as cluster:
+    downloader = ProcessPoolExecutor(1, get_context("spawn"))
+    downloader.submit(os.nice, POLITE)
+    with downloader, servers.running(servers.quorate(), 1, parent, BIG_QUOTA) as cluster:
         (node,) = cluster.nodes
+        download = partial(blocking.download, node.endpoint, messages.SNAPSHOT, b"", CALL_S_MAX)
 
         def call(path: str, message: bytes) -> bytes:
             return blocking.call(node.endpoint, path, message, CALL_S_MAX)
@@ -105,7 +103,7 @@ def measure(keys: int, parent: Path) -> dict[str, float]:
         for name, work in (
             ("compaction", lambda: call(messages.KV_COMPACT, compact)),
             ("defragmentation", lambda: call(messages.DEFRAGMENT, b"")),
-            ("backup", lambda: download(node)),
+            ("backup", lambda: downloader.submit(download).result()),
         ):
             figures[f"{name}, s"], puts[name] = beside_puts(node, work)
         node.stop()

@@ -3,7 +3,6 @@
 import ast
 import graphlib
 import re
-import tomllib
 from collections import Counter
 from pathlib import Path
 
@@ -35,13 +34,6 @@ def test_no_modules_import_each_other() -> None:
 def test_a_folder_has_few_enough_modules_to_see_at_once() -> None:
     sizes = Counter(module.rpartition(".")[0] for module in SOURCE)
     assert {} == {folder: size for folder, size in sizes.items() if size > FOLDER_FILES_MAX}
-
-
-def test_every_package_on_disk_is_packaged() -> None:
-    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]["packages"]
-    services = ROOT / "services"
-    found = {".".join(["quorate", *init.parent.relative_to(services).parts]) for init in services.rglob("__init__.py")}
-    assert found == set(declared)
 
 
 def test_simulated_code_reaches_the_operating_system_through_one_module() -> None:

@@ -11,6 +11,7 @@ from quorate.client.connection import Connection
 from quorate.client.errors import CompactedError
 from quorate.client.lease import renew
 from quorate.client.methods import A, Method, Q
+from quorate.client.paging import pages
 from quorate.client.ranges import HasLease, Key, as_bytes, as_text, prefix_range
 from quorate.client.txn import Txn
 from quorate.client.watching import AsyncWatch, compact_revision
@@ -72,6 +73,9 @@ class AsyncRequests:
             min_create_revision=min_create_revision,
             max_create_revision=max_create_revision,
         )
+        return await self._range(request, timeout_s)
+
+    async def _range(self, request: RangeRequest, timeout_s: float | None = None) -> rpc.RangeResponse:
         try:
             return await self.call(methods.RANGE, request, timeout_s)
         except CompactedError as gone:
@@ -210,14 +214,10 @@ class AsyncRequests:
         `page` keys are read at a time, when they are needed. CompactedError if the revision is compacted meanwhile.
         """
         key, range_end = prefix_range(prefix)
-        while True:
-            found = await self.get(key, range_end, limit=page, revision=revision, keys_only=keys_only)
+        request = RangeRequest(key=key, range_end=range_end, limit=page, revision=revision, keys_only=keys_only)
+        async for found in pages(self._range, request):
             for kv in found.kvs:
                 yield kv
-            if not found.more:
-                return
-            revision = revision or found.header.revision
-            key = found.kvs[-1].key + b"\0"
 
     async def json(self, key: Key, default: Any = None, *, revision: int = 0, timeout_s: float | None = None) -> Any:
         """The key's value, decoded from JSON, or `default` if the key does not exist; ValueError if it is not valid

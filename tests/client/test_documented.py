@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from quorate.client import AsyncClient, Client, generate
+from harness.generators import blocking_calls
+from quorate.client import AsyncClient, Client
 from quorate.client.blocking.handles import Election, Lease, View
 
 DOCUMENTS = Path(__file__).resolve().parents[2] / "docs"
@@ -66,7 +67,7 @@ def test_an_amount_is_moved(client: Client) -> None:
 
 
 def test_derived_files_match_their_source() -> None:
-    assert generate.TARGET.read_text() == generate.generated(), f"run {sys.executable} -m quorate.client.generate"
+    assert blocking_calls.TARGET.read_text() == blocking_calls.generated(), f"run python -m {blocking_calls.__name__}"
 
 
 def test_a_typing_error_in_an_answer_is_found_by_mypy(tmp_path: Path) -> None:

@@ -121,9 +121,10 @@ def test_history_begins_at_the_compaction(client: Client) -> None:
     client.put("short", "new")
     client.compact(kept)
     assert [each.value for each in client.history("short")] == [b"kept", b"new"]
-    with pytest.raises(CompactedError) as gone:
-        client.get("short", revision=kept - 1)
-    assert gone.value.compact_revision == kept
+    for read in (client.get, client.scan):
+        with pytest.raises(CompactedError) as gone:
+            list(read("short", revision=kept - 1))
+        assert gone.value.compact_revision == kept
 
 
 def test_a_prefix_is_restored_as_a_whole(client: Client) -> None:

@@ -2,11 +2,12 @@
 
 from pathlib import Path
 
-from quorate.proto import generate, health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
+from harness.generators import protobuf
+from quorate.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 
 
 def test_generated_files_match_the_proto_files(tmp_path: Path) -> None:
-    assert generate.compare(generate.compile_into(tmp_path), generate.HERE) == set()
+    assert protobuf.compare(protobuf.compile_into(tmp_path), protobuf.FOLDER) == set()
 
 
 def test_services_and_packages_are_etcds() -> None:

@@ -1,6 +1,6 @@
 """The calls of the asynchronous client for callers without an event loop.
 
-Generated from requests.py and aio.py by `python -m quorate.client.generate`; do not edit.
+Generated from requests.py and aio.py by `python -m harness.generators.blocking_calls`; do not edit.
 """
 
 from __future__ import annotations

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from quorate.client import methods
 from quorate.client.errors import CompactedError, EtcdError
+from quorate.client.paging import next_limit
 from quorate.client.ranges import FROM_KEY
 from quorate.client.txn import delete, put
 from quorate.client.watching import AsyncWatch
@@ -27,7 +28,6 @@ from quorate.proto.rpc_pb2 import RangeRequest, RequestOp
 
 BATCH_BYTES: Final = 1 << 20  # of keys and values in a transaction, below the 1.5 MiB that members accept
 PAGE_KEYS: Final = 1000
-PAGE_BYTES: Final = 4 << 20  # after a larger page, the next request asks for fewer keys
 FIRST_KEY: Final = b"\0"  # no key is smaller
 
 
@@ -64,13 +64,6 @@ def differences(in_source: Iterable[KeyValue], in_destination: Iterable[KeyValue
 def slices(changes: Sequence[WantedKey], operations_max: int) -> Iterator[list[WantedKey]]:
     """Split changes to fit the transaction limits, with at least one change each."""
     return bulk.batches(changes, lambda change: change.size, operations_max, BATCH_BYTES)
-
-
-def next_page_keys(keys: int, page_bytes: int) -> int:
-    """The limit of the next page, after a page of this size with the limit `keys`."""
-    if page_bytes > PAGE_BYTES:
-        return max(keys // 2, 1)
-    return min(keys * 2, PAGE_KEYS) if page_bytes < PAGE_BYTES // 4 else keys
 
 
 class KeyCopier:
@@ -114,7 +107,7 @@ class KeyCopier:
         pairs = list(page.kvs)
         if any(pair.key == progress_mark.KEY for pair in pairs):
             raise Failure("the source is the destination of an import that has not ended")
-        self._page_keys = next_page_keys(self._page_keys, page.ByteSize())
+        self._page_keys = next_limit(self._page_keys, page, PAGE_KEYS)
         end = pairs[-1].key + b"\0" if page.more else FROM_KEY
         in_destination: list[KeyValue] = []
         if mark.compares:

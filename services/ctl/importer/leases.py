@@ -9,12 +9,14 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from quorate.client import methods
 from quorate.client.errors import EtcdError
+from quorate.client.paging import pages
 from quorate.client.ranges import FROM_KEY
-from quorate.ctl.importer.keys import FIRST_KEY, PAGE_KEYS, next_page_keys
+from quorate.ctl.importer.keys import FIRST_KEY, PAGE_KEYS
 from quorate.ctl.importer.progress_mark import Destination, Side
 from quorate.proto import rpc_pb2 as rpc
 
@@ -51,17 +53,13 @@ class Leases:
 
     async def _leased_keys(self, revision: int) -> dict[int, list[bytes]]:
         found: dict[int, list[bytes]] = {}
-        start, limit = FIRST_KEY, PAGE_KEYS
-        while True:
-            # With the values: etcd 3.7 omits the leases if only keys are read.
-            request = rpc.RangeRequest(key=start, range_end=FROM_KEY, limit=limit, revision=revision)
-            page = await self._source.call_with_retries(methods.RANGE, request)
+        # With the values: etcd 3.7 omits the leases if only keys are read.
+        request = rpc.RangeRequest(key=FIRST_KEY, range_end=FROM_KEY, limit=PAGE_KEYS, revision=revision)
+        async for page in pages(partial(self._source.call_with_retries, methods.RANGE), request, PAGE_KEYS):
             for pair in page.kvs:
                 if pair.lease:
                     found.setdefault(pair.lease, []).append(pair.key)
-            if not page.more:
-                return found
-            start, limit = page.kvs[-1].key + b"\0", next_page_keys(limit, page.ByteSize())
+        return found
 
     async def _grant(self, lease_id: int) -> None:
         left = await self._source.call_with_retries(methods.LEASE_TIME_TO_LIVE, rpc.LeaseTimeToLiveRequest(ID=lease_id))

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
+from quorate.client.paging import pages
 from quorate.client.ranges import prefix_range
 from quorate.ctl.keys.kv import PATH
 from quorate.ctl.output.progress import progress_bar
@@ -18,7 +20,7 @@ from quorate.proto.rpc_pb2 import RangeRequest, RangeStreamResponse, TxnRequest,
 
 READING_TXN: Final = replace(methods.TXN, is_read=True)  # may be sent again
 PAGE_KEYS_FIRST: Final = 100
-PAGE_BYTES: Final = 4 << 20  # the number of keys is adapted to this size
+PAGE_KEYS_MAX: Final = 1_000_000
 
 
 async def count(connection: Connection, prefix: bytes, revision: int = 0) -> tuple[int, int]:
@@ -44,13 +46,8 @@ async def below(connection: Connection, prefix: bytes, revision: int) -> AsyncIt
         return
     except EtcdError:  # the pages raise it again if it is the cluster's answer, and else go on at any member
         request.limit = PAGE_KEYS_FIRST
-    while True:
-        page = await connection.call(methods.RANGE, request)
+    async for page in pages(partial(connection.call, methods.RANGE), request, PAGE_KEYS_MAX):
         yield page.kvs
-        if not page.more:
-            return
-        request.key = page.kvs[-1].key + b"\0"
-        request.limit = max(1, min(2 * request.limit, request.limit * PAGE_BYTES // page.ByteSize()))
 
 
 class ConnectedKeys:

@@ -4,11 +4,14 @@ import asyncio
 import os
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 from itertools import groupby
 from typing import Final
 
+from quorate.client import methods
 from quorate.client.aio import AsyncClient
-from quorate.client.ranges import FROM_KEY, prefix_range
+from quorate.client.paging import pages
+from quorate.client.ranges import prefix_range
 from quorate.client.txn import Txn, delete, put
 from quorate.ctl.commands import command, exactly
 from quorate.ctl.failures import bad_arguments
@@ -17,7 +20,7 @@ from quorate.ctl.output.printers import line
 from quorate.ctl.settings import Settings, complete, sign_in
 from quorate.keyfiles import bulk
 from quorate.proto.kv_pb2 import Event, KeyValue
-from quorate.proto.rpc_pb2 import RequestOp
+from quorate.proto.rpc_pb2 import RangeRequest, RequestOp
 
 PAGE: Final = 1000
 REPORT_S: Final = 30.0
@@ -120,14 +123,12 @@ class Mirror:
         """Copy the existing keys; returns their revision."""
         key, range_end = prefix_range(self._prefix)
         revision = 0
-        while True:
-            page = await self._source.get(key, range_end, limit=PAGE, revision=revision)
+        request = RangeRequest(key=key, range_end=range_end, limit=PAGE)
+        async for page in pages(partial(self._source.call, methods.RANGE), request):
             revision = revision or page.header.revision
             for kvs in bulk.batches(page.kvs, KeyValue.ByteSize, self._ops_max, TXN_BYTES):
                 await self._write([put(self._moved(kv.key), kv.value) for kv in kvs])
-            if not page.more:
-                return revision
-            key, range_end = page.kvs[-1].key + b"\0", range_end or FROM_KEY
+        return revision
 
     async def apply(self, events: Iterable[Event]) -> None:
         """Write changes. Those of one revision stay in one transaction if its limits permit."""

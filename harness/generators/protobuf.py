@@ -1,4 +1,4 @@
-"""Rebuild the generated code beside the .proto files: `python -m quorate.proto.generate [--check]`.
+"""Rebuild the generated code beside the .proto files: `python -m harness.generators.protobuf [--check]`.
 
 The generated files are checked in, so that an installation needs no compiler. `--check` fails if they do not match the
 .proto files. The comments of the .proto files go to descriptions.json, because compiled descriptors lose them and the
@@ -17,26 +17,26 @@ from pathlib import Path
 
 from google.protobuf import descriptor_pb2
 
-HERE = Path(__file__).resolve().parent
+FOLDER = Path(__file__).resolve().parents[2] / "services" / "proto"
 GENERATED = ("*_pb2.py", "*_pb2.pyi", "descriptions.json")
 
 
 def main() -> int:
     """Write the generated files, or with --check compare them; the result is the exit status."""
-    parser = argparse.ArgumentParser(prog="python -m quorate.proto.generate", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m harness.generators.protobuf", description=__doc__)
     parser.add_argument("--check", action="store_true", help="change nothing, fail on a difference")
     only_check = parser.parse_args().check
     with tempfile.TemporaryDirectory() as scratch:
         fresh = compile_into(Path(scratch))
-        different = sorted(compare(fresh, HERE))
+        different = sorted(compare(fresh, FOLDER))
         if only_check:
             for name in different:
                 print(f"{name} differs from the .proto files", file=sys.stderr)
             return 1 if different else 0
         for name in different:
-            (HERE / name).unlink(missing_ok=True)
+            (FOLDER / name).unlink(missing_ok=True)
             if (fresh / name).exists():
-                shutil.copyfile(fresh / name, HERE / name)
+                shutil.copyfile(fresh / name, FOLDER / name)
     return 0
 
 
@@ -44,7 +44,7 @@ def compile_into(root: Path) -> Path:
     """Compile all .proto files below `root` and return the directory with the generated files."""
     package = root / "quorate" / "proto"
     package.mkdir(parents=True)
-    for source in sorted(HERE.glob("*.proto")):
+    for source in sorted(FOLDER.glob("*.proto")):
         shutil.copyfile(source, package / source.name)
     described = root / "descriptors"
     arguments = [

@@ -1,25 +1,24 @@
-"""Derive the blocking calls from the asynchronous client: `python -m quorate.client.generate [--check]`.
+"""Derive the blocking calls from the asynchronous client: `python -m harness.generators.blocking_calls`.
 
 `blocking/calls.py` has every call once more without `async`, so that both clients have the same names, options and
 docstrings.
 """
 
-import argparse
 import ast
 import subprocess
 import sys
 from pathlib import Path
 from typing import Final
 
-HERE: Final = Path(__file__).resolve().parent
+FOLDER: Final = Path(__file__).resolve().parents[2] / "services" / "client"
 SOURCES: Final = ("requests.py", "aio.py")
-TARGET: Final = HERE / "blocking" / "calls.py"
+TARGET: Final = FOLDER / "blocking" / "calls.py"
 # These are written by hand in sync.py: they call the user's own functions, or take and return what belongs to a thread.
 BY_HAND: Final = frozenset({"close", "election", "lease", "lock", "lock_on", "namespace", "update"})
 WRAPPED: Final = {"AsyncWatch": "Watch", "AsyncView": "View"}
 HEAD: Final = '''"""The calls of the asynchronous client for callers without an event loop.
 
-Generated from requests.py and aio.py by `python -m quorate.client.generate`; do not edit.
+Generated from requests.py and aio.py by `python -m harness.generators.blocking_calls`; do not edit.
 """
 
 from __future__ import annotations
@@ -35,23 +34,11 @@ class Calls:
 '''
 
 
-def main() -> int:
-    """Write the generated file, or with --check compare it; the result is the exit status."""
-    parser = argparse.ArgumentParser(prog="python -m quorate.client.generate", description=__doc__)
-    parser.add_argument("--check", action="store_true", help="change nothing, fail on a difference")
-    if not parser.parse_args().check:
-        TARGET.write_text(generated())
-    elif not TARGET.exists() or TARGET.read_text() != generated():
-        print(f"{TARGET.name} is not what its sources say", file=sys.stderr)
-        return 1
-    return 0
-
-
 def generated() -> str:
     """The text of blocking/calls.py."""
     imports, methods = [], []
     for name in SOURCES:
-        tree = ast.parse((HERE / name).read_text())
+        tree = ast.parse((FOLDER / name).read_text())
         imports += [ast.unparse(node) for node in tree.body if isinstance(node, (ast.Import, ast.ImportFrom))]
         imports += [
             f"from quorate.client.{name.removesuffix('.py')} import {node.target.id}"
@@ -117,4 +104,4 @@ def _tidied(text: str) -> str:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    TARGET.write_text(generated())
