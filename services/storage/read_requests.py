@@ -103,8 +103,8 @@ class ReadHandler:
             Op.ROLE_LIST: lambda caller, _body: auth.roles(caller),
         }
 
-    def chunk(self, chunk: Chunk) -> list[Answer]:
-        """Answer the commands of a chunk in order."""
+    def chunk(self, chunk: Chunk, is_current: bool = True) -> list[Answer]:
+        """Answer the commands of a chunk in order. A store that is not current refuses ranges."""
         commands = self._commands
         state = self._state
         is_checked = state.auth.enabled
@@ -112,6 +112,8 @@ class ReadHandler:
         for op, identity, body in commands_of(chunk.commands):
             command = commands.get(op)
             try:
+                if not is_current and op == Op.RANGE:
+                    raise CallFailed(errors.NOT_CURRENT)
                 if is_checked and identity != NODE:
                     state.authorizer.check(op, identity, body)
                 if command is not None:

@@ -332,12 +332,12 @@ class Service:
         if not self._started:
             self._log.error("the database is of another cluster and is not served")
 
-    def _answer(self, body: bytes) -> None:
+    def _answer(self, body: bytes, is_current: bool = True) -> None:
         for chunk in chunks_of(body):
             if chunk.origin.worker == STORAGE_WORKER:
                 self._own_requests.answered(chunk)
             else:
-                self.answers.reply(chunk.origin, chunk.number, self.reads.chunk(chunk))
+                self.answers.reply(chunk.origin, chunk.number, self.reads.chunk(chunk, is_current))
 
     def _answer_directly(self, worker: Channel, body: bytes) -> None:
         if self._direct_reads.are_allowed(self.state.database.marks.applied_index):
@@ -355,20 +355,22 @@ class Service:
     def _answer_held(self, now: float) -> None:
         """Answer the local reads that waited until this member had applied the commit index of START.
 
-        Without a majority that may never happen. The member is alive then, and operators need its status most.
+        Without a majority that may never happen. Operators need the status most then, and the probes learn the reason.
         """
         due: list[bytes] = []
-        if self._started and self.state.database.marks.applied_index >= self._current_from:
+        is_current = self._started and self.state.database.marks.applied_index >= self._current_from
+        if is_current:
             due, self._held, self._held_since = self._held, [], inf
         elif now - self._held_since < PROBES_WAIT_S:
             return
         due, self._held_probes = due + self._held_probes, []
         for body in due:
-            self._answer(body)
+            self._answer(body, is_current)
 
     def _is_probe(self, body: bytes) -> bool:
-        """Whether a request shows no key to a client. A database that began empty cannot check a client's rights."""
-        knows_users = self.state.database.marks.applied_index > 0 and (self._is_rebuilt or not self._is_anew)
+        """Whether a request shows no key to a client. An empty or foreign database cannot check a client's rights."""
+        is_own = self._role is not None and not self.state.lineage.current.is_foreign_to(self._role.cluster_id)
+        knows_users = is_own and self.state.database.marks.applied_index > 0 and (self._is_rebuilt or not self._is_anew)
         return all(
             op in (Op.STATUS, Op.RANGE) if identity == NODE else op == Op.STATUS and knows_users
             for chunk in chunks_of(body)

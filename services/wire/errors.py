@@ -308,6 +308,9 @@ LIMIT_NOT_FOUND = EtcdError(141, "LIMIT_NOT_FOUND", "quorate: this user has no l
 TOO_MANY_LIMITS = EtcdError(
     142, "TOO_MANY_LIMITS", "quorate: too many users have a limit: remove one first", Code.FAILED_PRECONDITION
 )
+NOT_CURRENT = EtcdError(
+    143, "NOT_CURRENT", "quorate: this member serves no reads until it has caught up with its cluster", Code.UNAVAILABLE
+)
 
 CATALOGUE: Final = {
     definition.id: definition for definition in list(globals().values()) if isinstance(definition, EtcdError)

@@ -14,6 +14,7 @@ from quorate.storage.mvcc import kvstore, ranges
 from quorate.storage.reads import flows, scans
 from quorate.wire import errors
 from quorate.wire.identity import NODE
+from quorate.wire.lineage import Lineage
 from quorate.wire.messages import (
     APPLIED,
     ENTRY,
@@ -85,18 +86,22 @@ def test_an_entry_that_was_applied_is_not_applied_again(ring: Ring) -> None:
     assert 3 == ring.state.store.revision
 
 
-@pytest.mark.parametrize("has_data", [True, False])
+@pytest.mark.parametrize("database", ["own", "empty", "foreign"])
 @pytest.mark.parametrize("is_started", [True, False])
-def test_a_member_that_waits_for_its_cluster_answers_only_probes(ring, monkeypatch, is_started, has_data):
-    if has_data:
+def test_a_member_that_waits_for_its_cluster_answers_only_probes(ring, monkeypatch, is_started, database):
+    if database != "empty":
         ring.entry(put(b"a"))
         ring.results()
         ring.until(lambda: not ring.state.is_dirty)
     ring.stop_storage()
     ring.start_storage_again()
+    if database == "foreign":
+        ring.state.lineage.current = Lineage(CLUSTER_ID + 1)
+    ring.index = 9  # only a majority could confirm the entries up to here
     if is_started:
-        ring.index = 9  # only a majority could confirm the entries up to here
         ring.start()
+    ring.consensus.channel.send(Kind.ROLE, Role(CLUSTER_ID, MEMBER_ID, 5, 0, 0, False, False).pack())
+    ring.until(lambda: ring.service._role)
     monkeypatch.setattr(service, "PROBES_WAIT_S", 0.0)
     key = rpc_pb2.RangeRequest(key=b"a").SerializeToString()
     status, read = pack_command(Op.STATUS, b""), pack_command(Op.RANGE, key)
@@ -104,8 +109,8 @@ def test_a_member_that_waits_for_its_cluster_answers_only_probes(ring, monkeypat
     chunks = [[read], [own_status, read], [pack_command(Op.HASH, b"", NODE)], [status], [own_status], [own_read]]
     for number, commands in enumerate(chunks):
         ring.read(*commands, number=number, kind=Kind.LOCAL)
-    expected = [3, 4, 5] if has_data else [4, 5]
-    assert expected == [number for number, *_ in ring.results(len(expected))]
+    expected = [(3, 0)] * (database == "own") + [(4, 0), (5, errors.NOT_CURRENT.id)]
+    assert expected == [(number, error_id) for number, _, _, [(error_id, _)] in ring.results(len(expected))]
 
 
 def test_after_a_restart_local_reads_wait_for_the_replay(ring: Ring) -> None:

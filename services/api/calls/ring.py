@@ -105,7 +105,7 @@ class Ring:
         self.writes = Lane(Kind.PROPOSE, self.consensus)
         self.reads = Lane(Kind.READ, self.consensus)
         self.local = Lane(Kind.LOCAL, self.storage)
-        self.probes = Lane(Kind.LOCAL, self.storage)  # storage answers their chunks even while it holds other reads
+        self.probes = Lane(Kind.LOCAL, self.storage)  # the node's own: storage answers them while it holds others
         self.slow_reads = Lane(Kind.LOCAL, self.storage, is_untimed=True)
         for channel in (self.consensus, self.storage):
             channel.watch_for_loss()

@@ -11,6 +11,7 @@ from typing import Final
 from quorate.api.calls.counters import Outcomes
 from quorate.api.calls.node_view import NodeView
 from quorate.proto import rpc_pb2
+from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 
 Check = Callable[[], Awaitable[str]]  # the failure; empty if the check passed
@@ -52,7 +53,7 @@ class Checks:
 
     def __init__(self, node: NodeView) -> None:
         self._node = node
-        self.live: Mapping[str, Check] = {"processes": self._processes, "serializable_read": self._serializable_read}
+        self.live: Mapping[str, Check] = {"processes": self._processes, "serializable_read": self._storage_answers}
         self.ready: Mapping[str, Check] = {
             "processes": self._processes,
             "joined": self._joined,
@@ -67,6 +68,11 @@ class Checks:
 
     async def _joined(self) -> str:
         return "" if self._node.has_joined() else NOT_JOINED
+
+    async def _storage_answers(self) -> str:
+        """A member that waits for its cluster is alive, and a restart does not help it."""
+        failure = await self._serializable_read()
+        return "" if failure == errors.NOT_CURRENT.text else failure
 
     async def _serializable_read(self) -> str:
         return await self._read(serializable=True)

@@ -114,7 +114,8 @@ class MaintenanceService:
         if "storage" in hung:
             collect(None, self._without_storage())
         else:
-            self._ring.add(self._ring.probes, Op.STATUS, body, collect, expires_at, context.identity)
+            lane = self._ring.probes if context.identity == NODE else self._ring.local
+            self._ring.add(lane, Op.STATUS, body, collect, expires_at, context.identity)
         if "consensus" in hung:
             collect(None, StatusResponse(errors=[errors.NO_LEADER.text]).SerializeToString())
         else:

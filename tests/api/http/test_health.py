@@ -25,6 +25,12 @@ def test_a_member_that_has_not_joined_is_alive_but_not_ready(pages: Pages) -> No
     assert [200, 200, 200, 503, 503] == [pages.get(path).status_code for path in paths]
 
 
+def test_a_member_that_holds_its_reads_is_alive_and_nothing_more(pages: Pages) -> None:
+    pages.node.serializable_read_error = errors.NOT_CURRENT
+    paths = ("/livez", "/health?serializable=true", "/readyz/serializable_read")
+    assert [200, 503, 503] == [pages.get(path).status_code for path in paths]
+
+
 def test_alarms_come_first(pages: Pages) -> None:
     pages.node.answer.leader = 0
     pages.node.answer.errors.append("memberID:10276657743932975437 alarm:NOSPACE ")
