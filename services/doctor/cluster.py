@@ -87,13 +87,21 @@ def _of_etcd(survey: Survey) -> Iterator[Finding]:
 
 def _may_vote(survey: Survey, member: Answer) -> bool:
     if (report := survey.report_of(member)) is not None:
-        return not any(finding["facts"].get("lost") == "log" for finding in report.status["findings"])
+        return "log" not in _losses(report)
     return bool(member.get("connected")) or not survey.refusing.isdisjoint(member["client_urls"])
 
 
+def _losses(report: MemberAnswers) -> set[str]:
+    """The files that a healing member has lost: "log" or "database"."""
+    return {finding["facts"].get("lost") for finding in report.status["findings"] if finding["type"] == "healing"}
+
+
 def _without_majority(survey: Survey, text: str, facts: Facts) -> Finding:
-    """The way that loses least: the newest survivor, or the backup if it is newer."""
-    newest = max(survey.reports, key=lambda report: int(report.status["revision"]))
+    """The way that loses least: the newest survivor, or the backup if it is newer.
+
+    A healing member comes last: its database may be of another history, whatever its revision.
+    """
+    newest = max(survey.reports, key=lambda report: (not _losses(report), int(report.status["revision"])))
     name, revision = survey.name(newest), newest.status["revision"]
     source, saved = backup.newest(survey) or (None, 0)
     facts |= {"newest": name, "revision": revision, "backup_revision": saved}

@@ -180,6 +180,16 @@ def test_a_lost_majority_is_compared_with_the_backup(facts: dict[str, Any], text
     assert commands == [command.split()[1] for command in first.commands]
 
 
+@pytest.mark.parametrize("lost", ["log", "database"])
+def test_a_healing_member_is_not_the_newest_survivor(lost: str) -> None:
+    healing = report(1, DOWN, leader=None, revision=73, findings=[own("bad", "healing", lost=lost)])
+    intact = report(2, DOWN, leader=None)
+    for each in (healing, intact):
+        each.members.extend(each.members[2] | {"id": f"a{n}", "client_urls": [f"http://m{n}:1"]} for n in (4, 5))
+    (advice,) = (each for each in found(healing, intact) if each.type == "no-majority")
+    assert ("m2", 9) == (advice.facts["newest"], advice.facts["revision"])
+
+
 def usage(present: int, history: int, **facts: bool) -> dict[str, Any]:
     return {"bytes": present, "history_bytes": history, "complete": True, "partial": False, **facts}
 

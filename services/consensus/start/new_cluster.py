@@ -45,6 +45,8 @@ class Survivor:
     member_id: int
     membership: Membership  # as of the last entry
     position: tuple[int, int]  # term and index of the last entry; the greater log is newer (Raft paper, 5.4.1)
+    base_index: int  # a database must have applied this entry, as the log begins after it
+    snapshot_index: int  # of the last snapshot that the member received
 
 
 def inspect(directory: Path, segment_bytes: int = SEGMENT_BYTES) -> Survivor:
@@ -55,7 +57,8 @@ def inspect(directory: Path, segment_bytes: int = SEGMENT_BYTES) -> Survivor:
         if meta is None:
             raise DamagedLog(str(directory / "meta.a"), 0, "both copies of the membership are missing")
         position = max((wal.term(wal.last_index), wal.last_index), (meta.snapshot_term, meta.snapshot_index))
-        return Survivor(meta.member_id, known_membership(meta.membership, wal.recovered, wal.last_index), position)
+        membership = known_membership(meta.membership, wal.recovered, wal.last_index)
+        return Survivor(meta.member_id, membership, position, wal.first_index() - 1, meta.snapshot_index)
     finally:
         wal.abandon()
 

@@ -18,6 +18,7 @@ import click
 from quorate.ctl.commands import FileCommand
 from quorate.ctl.output.visible import sentence
 from quorate.node.launcher import ownership
+from quorate.node.settings.advice import RESTORE_BACKUP
 from quorate.node.settings.config import Config
 
 if TYPE_CHECKING:
@@ -70,7 +71,38 @@ def _inspect(config: Config, locks: ExitStack) -> Survivor:
     if (owner := config.wal_path.stat().st_uid) != os.geteuid():  # the member could not open new files
         raise click.ClickException(f"{config.wal_path} belongs to the user {owner}: run this command as that user")
     locks.enter_context(ownership.acquire(config, create=False))
-    return inspect(config.wal_path)
+    survivor = inspect(config.wal_path)
+    if misfit := _misfit(config, survivor):
+        raise click.ClickException(
+            f"{_name(survivor)} cannot continue alone, because {misfit}: leave {config.data_dir} out, and keep its "
+            f"files. If no other survivor is left, {RESTORE_BACKUP}"
+        )
+    return survivor
+
+
+def _misfit(config: Config, survivor: Survivor) -> str:
+    """Why the log does not continue the database; empty if it does. The operator empties the others after `--keep`."""
+    from quorate.consensus.peers.snapshot_transfer import received_path
+    from quorate.storage.backup.changes import ChangeSource, Unreadable, marks_of
+    from quorate.storage.machine import lineage
+
+    applied_index, last_index = 0, survivor.position[1]
+    if received_path(config.database_path.parent, survivor.snapshot_index).exists():  # the start installs it
+        return ""
+    if config.database_path.exists():
+        try:
+            with closing(ChangeSource(config.database_path)) as source, source.transaction() as connection:
+                applied_index, origin = marks_of(connection).applied_index, lineage.stored(connection)
+        except Unreadable as error:  # such as that of an older release
+            _echo(f"Warning: {error}. Keep the files of the other survivors until {_name(survivor)} serves.")
+            return ""
+        if origin.is_foreign_to(survivor.membership.cluster_id):
+            return f"its database belongs to the cluster {origin.cluster_id:x}"
+    if applied_index > last_index:
+        return f"its database is at index {applied_index}, and its log ends at {last_index}"
+    if applied_index < survivor.base_index:
+        return f"its database is at index {applied_index}, and its log begins after {survivor.base_index}"
+    return ""
 
 
 def _compare_with_backup(config: Config, survivor: Survivor) -> bool:

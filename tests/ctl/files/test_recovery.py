@@ -2,12 +2,15 @@
 
 import socket
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
+from quorate.consensus.log.wal import Wal
+from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.new_cluster import inspect
@@ -15,6 +18,7 @@ from quorate.ctl import quorateutl
 from quorate.node.launcher import ownership
 from quorate.node.settings.config import Config
 from tests.consensus.start.starts import SEGMENT_BYTES, nobody
+from tests.storage.member import Member
 
 
 @pytest.fixture
@@ -78,3 +82,38 @@ def test_a_refusal_changes_nothing(tmp_path: Path, ports: dict[str, socket.socke
         refused("stop all survivors first", a, b, "--keep=b")
     ports["c"].listen()
     refused("the member c runs at", b, "--keep=b")
+
+
+@pytest.mark.usefixtures("ports")
+@pytest.mark.parametrize(
+    ("applied_index", "is_foreign", "base_index", "refusal"),
+    [
+        (4, False, 0, ""),
+        (None, False, 0, ""),
+        (9, False, 9, ""),
+        (2, True, 0, "belongs to the cluster 1"),
+        (5, False, 0, "at index 5, and its log ends at 4"),
+        (8, False, 9, "at index 8, and its log begins after 9"),
+        (None, False, 9, "at index 0, and its log begins after 9"),
+    ],
+)
+def test_a_survivor_is_kept_only_if_its_log_continues_its_database(
+    tmp_path, applied_index, is_foreign, base_index, refusal
+):
+    config = Config(data_dir=str(tmp_path / "b"))
+    if base_index:
+        with closing(Wal.recover(config.wal_path, SEGMENT_BYTES)) as wal:
+            wal.reset(base_index, 3, HardState(3, 0, base_index))
+        files = MetaFiles(config.wal_path)
+        meta = files.read()
+        files.write(replace(meta, membership=replace(meta.membership, index=base_index)))
+    if applied_index is not None:
+        config.database_path.parent.mkdir(exist_ok=True)
+        with closing(Member(config.database_path)) as member:
+            for _ in range(applied_index):
+                member.put(b"k")
+            member.state.lineage.note(1 if is_foreign else 0, 1, b"", EntryKind.NOOP)
+            member.state.commit()
+    status, output = recover(config.data_dir, "--keep=b")
+    assert refusal in output
+    assert ((1, 3) if refusal else (0, 1)) == (status, state(tmp_path / "b")[0]), output
