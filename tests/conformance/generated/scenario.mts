@@ -45,6 +45,12 @@ await data(client.DELETE("/v1/leases/{lease}", { params: { path: { lease } } }))
 const { error } = await client.GET("/v1/keys/{key}", { params: { path: held } });
 seen.problem = [error?.status, error?.type];
 
+await data(client.PUT("/v1/keys/{key}", { params: { path }, body: "{}", ...asText }));
+await data(client.PATCH("/v1/keys/{key}", { params: { path }, body: { replicas: 3 } }));
+if (JSON.parse((await valueAt(0)) ?? "").replicas !== 3) throw new Error("the patch was lost");
+// @ts-expect-error: a forgotten body would erase the value
+void (() => client.PUT("/v1/keys/{key}", { params: { path } }));
+
 seen.deleted = (await data(client.DELETE("/v1/keys/{key}", { params: { path: { key: "typescript/t" } } }))).deleted;
 seen.members = (await data(client.POST("/v3/cluster/member/list", { body: {} }))).members?.map((each) => each.name);
 console.log(JSON.stringify(seen));

@@ -228,6 +228,7 @@ def moment(version: explore.Version) -> dict[str, Any]:
 VALUE_BODY: Final[dict[str, Any]] = {
     "requestBody": {
         "description": "The value, byte for byte.",
+        "required": True,  # or a generated client would send an empty value in the place of a forgotten one
         "content": {
             "text/plain": {"schema": {"type": "string"}, "example": "hello"},
             "application/octet-stream": {"schema": {"type": "string", "format": "binary"}},

@@ -259,7 +259,8 @@ def _check_untagged(conditions: Conditions, method: str) -> None:
 async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: bool) -> Request:
     """Read and check the body. Returns a request from which the route reads it again.
 
-    The body of `curl -d '{…}'` is JSON. Browsers must send the right type, so that they ask for permission first.
+    A program's JSON may have any type, such as that of `curl -d`. Browsers must send the right one, so that they ask
+    for permission first.
     """
     if "content-range" in request.headers:  # RFC 9110, 14.5
         raise CallFailed.of(Code.INVALID_ARGUMENT, "Content-Range: a part would replace the whole; send the whole body")
@@ -287,8 +288,11 @@ async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: b
     if is_json and body:
         await check_json(body, RestStore(services, request))
     headers = request.scope["headers"]
-    if (b"content-type", FORM) in headers and "origin" not in request.headers:
+    is_mislabelled = is_json and "json" not in request.headers.get("content-type", "").lower()
+    if "origin" not in request.headers and (is_mislabelled or (b"content-type", FORM) in headers):
         headers = [(b"content-type", b"application/json"), *(each for each in headers if each[0] != b"content-type")]
+    elif is_mislabelled and body:
+        raise CallFailed.of(Code.INVALID_ARGUMENT, "Content-Type: a browser has to send application/json here")
 
     async def replay() -> Message:
         return {"type": "http.request", "body": body}

@@ -34,6 +34,7 @@ from quorate.wire.errors import CallFailed, Code
 from quorate.wire.ranges import prefix_end
 
 TAG: Final = "Keys"
+_ANY_OBJECT: Final = {"type": "object", "additionalProperties": True}
 LIMIT_DEFAULT: Final = 100
 LIMIT_MAX: Final = 10_000
 PATCH_S: Final = 10.0  # of new tries, while other clients change the same value
@@ -162,7 +163,8 @@ async def store_key(
     openapi_extra={
         "requestBody": {
             "description": "A merge patch (RFC 7396): fields to set, null for those to remove.",
-            "content": {"application/merge-patch+json": {"schema": {"type": "object"}, "example": {"replicas": 3}}},
+            "required": True,
+            "content": {"application/merge-patch+json": {"schema": _ANY_OBJECT, "example": {"replicas": 3}}},
         }
     },
 )
