@@ -57,13 +57,16 @@ def run(line: str) -> tuple[int, str]:
 
 def servers() -> Iterator[Entry]:
     for server in SERVERS:
-        yield server, re.findall(r"^ +(?:-\w, )?(--[\w-]+)", run(f"{server} --help")[1], re.MULTILINE), []
+        found = re.findall(r"^ +(?:-\w, )?(--[\w-]+)( '.*'$)?", run(f"{server} --help")[1], re.MULTILINE)
+        yield server, [offer for flag, default in found for offer in (flag, flag + default)], []
 
 
 def commands(path: str, command: click.Command, inherited: list[str]) -> Iterator[Entry]:
     options = [each for each in command.params if isinstance(each, click.Option)]
     flags = [*inherited, *(flag for option in options for flag in (*option.opts, *option.secondary_opts))]
-    yield path, flags, [option.opts[0] for option in options if option.required]
+    simple = (each for each in options if isinstance(each.default, str | int | float))
+    defaults = [f"{max(each.opts, key=len)}={each.default}" for each in simple if each.default]
+    yield path, flags + defaults, [option.opts[0] for option in options if option.required]
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):

@@ -8,8 +8,9 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any, Final
 
@@ -25,6 +26,7 @@ pytestmark = pytest.mark.timeout(900)  # one test may run all four versions
 Surface = dict[str, dict[str, list[str]]]  # see harness.surface
 
 TODAY: Final = "today"
+TXN_OPS: Final = 5  # set by a variable
 COMMAND_LINES: Final = (
     "quorate --no-such-flag",
     "quoratectl put c 1",
@@ -36,6 +38,10 @@ COMMAND_LINES: Final = (
     "quoratectl lease grant long",
     "quoratectl lock l false",
     "quoratectl endpoint health",
+    "quoratectl lease keep-alive 7 --once",
+    "quoratectl txn",
+    "quoratectl snapshot save /absent/backup.db",
+    "quoratectl get c --order=up",
     "quoratectl undo c --to=never",
     "quorateutl snapshot status absent.db",
     "quorateutl snapshot restore",
@@ -78,6 +84,9 @@ REQUESTS: Final = (  # in order: method and target, body, headers
     ("POST /v3/kv/put", '{"key": "YQ=="}'),
     ("POST /v3/kv/put", "{}"),
     ("POST /v3/lease/revoke", '{"ID": 7}'),
+    ("POST /v3/kv/txn", json.dumps({"success": [{"request_range": {"key": "YQ=="}}] * (TXN_OPS + 1)})),
+    ("POST /v3/kv/compaction", '{"revision": 4, "physical": true}'),
+    ("GET /v1/watch?wait=0&since=1",),
     ("GET /version",),
     ("POST /v3/auth/user/add", '{"name": "root", "password": "secret"}'),
     ("POST /v3/auth/user/grant", '{"user": "root", "role": "root"}'),
@@ -95,6 +104,7 @@ UNKNOWN: Final = ("404 page not found\n", "Method Not Allowed\n")  # a route of 
 
 # Deliberate differences, with the releases that had the old form. The changelog of the following release names each.
 LOST: Final = {
+    "quorateutl lacks --write-out=simple": ["0.1.0"],  # still the default, which each command applies itself
     "/metrics lacks etcd_server_learner_promote_successes gauge": ["0.1.0"],
     "DELETE /v1/keys lacks id delete_keys_v1_keys_delete": ["0.1.0"],
     "DELETE /v1/keys/{key} lacks id delete_key_v1_keys__key__delete": ["0.1.0"],
@@ -128,8 +138,11 @@ class Observed:
 @cache
 def observed(version: str) -> Observed:
     product = servers.quorate() if version == TODAY else releases.release(version)
+    product = replace(product, command=("env", f"ETCD_MAX_TXN_OPS={TXN_OPS}", *product.command))
+    backup = [] if version in (releases.FIRST, releases.SECOND) else ["--backup-to={}"]
     with (
-        product_cluster(product, 1, "--bcrypt-cost=4") as cluster,
+        tempfile.TemporaryDirectory() as place,
+        product_cluster(product, 1, "--bcrypt-cost=4", *(flag.format(place) for flag in backup)) as cluster,
         httpx.Client(base_url=f"http://{cluster.endpoints[0]}", timeout=60) as http,
     ):
         surface, statuses = commands_and_library(cluster.nodes[0])
@@ -151,11 +164,14 @@ def commands_and_library(node: servers.Node) -> tuple[Surface, dict[str, int]]:
 
 
 def metrics(http: httpx.Client) -> list[str]:
-    """Names with their types. A page lacks the metrics of a process that answers late, so several pages count."""
+    """Names with their types and labels. A page lacks those of a process that answers late, so several count."""
     found: set[str] = set()
 
     def is_complete() -> bool:
-        found.update(re.findall(r"^# TYPE (.*)$", http.get("/metrics").text, re.MULTILINE))
+        page = http.get("/metrics").text
+        found.update(re.findall(r"^# TYPE (.*)$", page, re.MULTILINE))
+        for name, labels in re.findall(r"^(\w+)\{(.*)\} ", page, re.MULTILINE):
+            found.update(f"{name} by {label}" for label in re.findall(r'(\w+)="(?:[^"\\]|\\.)*"', labels))
         return found.issuperset(f"{name} gauge" for name in OF_EACH_PROCESS)
 
     wait_until(is_complete, "consensus, storage and watch have reported their metrics", 120)
@@ -183,6 +199,11 @@ def routes(document: dict[str, Any]) -> Surface:
         for method, operation in item.items():
             parameters = {f"{each['in']} {each['name'].lower()}": each for each in operation.get("parameters", [])}
             offers, requires = list(parameters), [name for name, each in parameters.items() if each.get("required")]
+            for name, each in parameters.items():
+                if default := each["schema"].get("default"):
+                    offers.append(f"{name} default {default}")
+                if name == "query limit":
+                    offers.append(f"{name} up to {each['schema'].get('maximum')}")
             if path.startswith("/v1/"):  # generated clients name their methods after it
                 offers.append(f"id {operation['operationId']}")
             body = json_schema(operation.get("requestBody", {}))
@@ -245,6 +266,10 @@ def test_commands_and_requests_end_with_the_statuses_of_a_release(version: str) 
     ("subject", "offer"),
     [
         ("quorate", "--data-dir"),
+        ("quorate", "--max-txn-ops '128'"),
+        ("quoratectl get", "--consistency=l"),
+        ("GET /v1/keys", "query limit default 100"),
+        ("/metrics", "grpc_server_handled_total by grpc_code"),
         ("quorate gateway start", "--listen-addr"),
         ("quorate grpc-proxy start", "--endpoints"),
         ("quoratectl lease timetolive", "--keys"),
