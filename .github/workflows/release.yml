@@ -17,18 +17,24 @@ jobs:
       - run: echo "VERSION=${GITHUB_REF_NAME#v}" >> "$GITHUB_ENV"
       - name: wheels of server and client
         run: make dist
-      - name: the tag is the version of the wheel and of the chart's image
+      - name: the tag is the version of the wheel, of the chart's image and of a finished changelog
         run: |
           test -f "dist/quorate-$VERSION-py3-none-any.whl"
           grep --fixed-strings --line-regexp "appVersion: \"$VERSION\"" deploy/chart/Chart.yaml
+          grep --fixed-strings "## $VERSION" CHANGELOG.md | grep --invert-match "not yet released"
+      - name: the wheel installs and runs
+        run: |
+          python3 -m venv "$RUNNER_TEMP/installed"
+          "$RUNNER_TEMP/installed/bin/pip" install --quiet --constraint constraints.txt "dist/quorate-$VERSION-py3-none-any.whl"
+          "$RUNNER_TEMP/installed/bin/quorate" --version
       - name: image
         run: |
           docker build --tag "quorate:$VERSION" .
           docker run --rm "quorate:$VERSION" --version
-          docker save --output "dist/quorate-image-$VERSION.tar" "quorate:$VERSION"
-          gzip "dist/quorate-image-$VERSION.tar"
+          docker save --output "dist/quorate-image-$VERSION-amd64.tar" "quorate:$VERSION"
+          gzip "dist/quorate-image-$VERSION-amd64.tar"
       - name: chart
-        run: helm package deploy/chart --destination dist
+        run: helm package --version "$VERSION" deploy/chart --destination dist
       - name: checksums
         run: cp ../constraints.txt . && sha256sum -- * > SHA256SUMS
         working-directory: dist
