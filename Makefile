@@ -129,7 +129,7 @@ imports: $(DEVELOPED) ## check which part imports which
 audit: $(DEVELOPED) ## compare installed packages with published vulnerabilities; fails if it gets no advisories
 	$(BIN)/python .ci/audit $(AUDIT)
 
-docs: $(DEVELOPED) ## build the manual as a site in build/site; fails on a broken link
+docs: $(DEVELOPED) ## build the manual as a site in build/site, for a web server; fails on a broken link
 	$(BIN)/mkdocs build
 
 references: $(DEVELOPED) ## write the manual's references of flags, commands and metrics from the code

@@ -23,6 +23,8 @@ validation:
 
 not_in_nav: /adr/0*.md
 
+extra_javascript: [search.js]
+
 hooks: [harness/manual/site.py]
 
 markdown_extensions:

@@ -62,4 +62,5 @@ def test_the_audit_says_what_it_could_not_check(tmp_path: Path, packages, option
     (tmp_path / "pip_audit.py").write_text(f"print({answer!r})")
     command = [sys.executable, ROOT / ".ci" / "audit", *options]
     ran = subprocess.run(command, env=os.environ | {"PYTHONPATH": str(tmp_path)}, capture_output=True, text=True)
-    assert (status, True) == (ran.returncode, said in ran.stdout), ran.stdout + ran.stderr
+    assert status == ran.returncode, ran.stdout + ran.stderr
+    assert said in ran.stdout
