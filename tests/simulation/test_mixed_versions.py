@@ -1,6 +1,5 @@
 """Members of version 0.1.0 and of this one in a simulated cluster: new features wait until all members know them."""
 
-import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -61,7 +60,6 @@ def level_of(node: SimNode) -> int:
 @contextmanager
 def old_cluster(**knobs: object) -> Iterator[SimCluster]:
     """Three members of version 0.1.0, without faults."""
-    logging.disable(logging.CRITICAL)
     plan = draw(6, length=8 * SECOND).without(nodes=3, faults=(), visitors=(), users="", weather={})
     with simulated(plan.without(knobs={**plan.knobs, **knobs})) as whole:
         for node in whole.nodes:
@@ -69,7 +67,6 @@ def old_cluster(**knobs: object) -> Iterator[SimCluster]:
         whole.start()
         settle(whole)
         yield whole
-    logging.disable(logging.NOTSET)
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from harness.simulation.bugs.planting import Patch, Plant, around, instead_of
 from quorate.consensus.raft import core, election, quorum, replication
 from quorate.consensus.raft.durability import Durability
 from quorate.consensus.raft.log import RaftLog
@@ -31,54 +32,52 @@ from quorate.consensus.raft.state import RaftState
 from tests.simulation.raft_runs import run_seed
 
 SEEDS_MAX = 500
-
-Plant = Callable[[pytest.MonkeyPatch], None]
-
-
-def commits_old_terms_by_counting(patch: pytest.MonkeyPatch) -> None:
-    def maybe_commit(state: RaftState) -> None:
-        index = quorum.agreed_value(state.conf, {m: p.match_index for m, p in state.progress.items()})
-        state.advance_commit(index)
-
-    patch.setattr(replication, "maybe_commit", maybe_commit)
+PLANTED: list[tuple[Plant, tuple[str, ...]]] = []
 
 
-def sends_votes_before_they_are_durable(patch: pytest.MonkeyPatch) -> None:
+def planted(*kinds: str) -> Callable[[Plant], None]:
+    """Register a bug. Its runs have only these kinds of faults, if any are named."""
+    return lambda plant: PLANTED.append((plant, kinds))
+
+
+@planted()
+@instead_of(replication, "maybe_commit")
+def commits_old_terms_by_counting(state: RaftState) -> None:
+    index = quorum.agreed_value(state.conf, {m: p.match_index for m, p in state.progress.items()})
+    state.advance_commit(index)
+
+
+@planted()
+def sends_votes_before_they_are_durable(patch: Patch) -> None:
     patch.setattr(RaftState, "hold", lambda state, message: state.messages.append(message))
 
 
-def acknowledges_before_the_disk_is_done(patch: pytest.MonkeyPatch) -> None:
-    def maybe_acknowledge(state: RaftState) -> None:
-        state.messages.append(AppendAck(state.id, state.leader_id, state.term, state.verified_index))
-        state.ack_due = False
-
-    patch.setattr(replication, "maybe_acknowledge", maybe_acknowledge)
-
-
-def leader_counts_itself_before_its_disk_is_done(patch: pytest.MonkeyPatch) -> None:
-    original = RaftState.append_own
-
-    def append_own(state: RaftState, kind: int, payload: bytes) -> int:
-        index = original(state, kind, payload)
-        state.progress[state.id].maybe_advance(index)
-        return index
-
-    patch.setattr(RaftState, "append_own", append_own)
+@planted()
+@instead_of(replication, "maybe_acknowledge")
+def acknowledges_before_the_disk_is_done(state: RaftState) -> None:
+    state.messages.append(AppendAck(state.id, state.leader_id, state.term, state.verified_index))
+    state.ack_due = False
 
 
-def confirms_reads_without_asking(patch: pytest.MonkeyPatch) -> None:
-    original = replication.start_reads
-
-    def start_reads(state: RaftState) -> None:
-        original(state)
-        for progress in state.progress.values():
-            progress.read_seq = state.read_rounds.seq
-        replication.confirm_reads(state)
-
-    patch.setattr(replication, "start_reads", start_reads)
+@planted()
+@around(RaftState, "append_own")
+def leader_counts_itself_before_its_disk_is_done(original: Any, state: RaftState, kind: int, payload: bytes) -> int:
+    index = original(state, kind, payload)
+    state.progress[state.id].maybe_advance(index)
+    return index
 
 
-def accepts_any_late_answer_as_confirmation(patch: pytest.MonkeyPatch) -> None:
+@planted()
+@around(replication, "start_reads")
+def confirms_reads_without_asking(original: Any, state: RaftState) -> None:
+    original(state)
+    for progress in state.progress.values():
+        progress.read_seq = state.read_rounds.seq
+    replication.confirm_reads(state)
+
+
+@planted()
+def accepts_any_late_answer_as_confirmation(patch: Patch) -> None:
     original = replication.on_heartbeat_ack
 
     def on_heartbeat_ack(state: RaftState, message: HeartbeatAck) -> None:
@@ -87,18 +86,16 @@ def accepts_any_late_answer_as_confirmation(patch: pytest.MonkeyPatch) -> None:
     patch.setitem(core._STEPS, HeartbeatAck, on_heartbeat_ack)
 
 
-def serves_reads_before_the_no_op_is_committed(patch: pytest.MonkeyPatch) -> None:
-    original = replication.start_reads
-
-    def start_reads(state: RaftState) -> None:
-        start, state.term_start_index = state.term_start_index, 0
-        original(state)
-        state.term_start_index = start
-
-    patch.setattr(replication, "start_reads", start_reads)
+@planted()
+@around(replication, "start_reads")
+def serves_reads_before_the_no_op_is_committed(original: Any, state: RaftState) -> None:
+    start, state.term_start_index = state.term_start_index, 0
+    original(state)
+    state.term_start_index = start
 
 
-def answers_followers_without_a_quorum(patch: pytest.MonkeyPatch) -> None:
+@planted("partition")
+def answers_followers_without_a_quorum(patch: Patch) -> None:
     def on_read_req(state: RaftState, message: ReadReq) -> None:
         if state.role is Role.LEADER and state.commit_index >= state.term_start_index:
             answer = ReadResp(state.id, message.from_id, state.term, message.ctx, state.commit_index)
@@ -107,11 +104,13 @@ def answers_followers_without_a_quorum(patch: pytest.MonkeyPatch) -> None:
     patch.setitem(core._STEPS, ReadReq, on_read_req)
 
 
-def votes_for_incomplete_logs(patch: pytest.MonkeyPatch) -> None:
+@planted()
+def votes_for_incomplete_logs(patch: Patch) -> None:
     patch.setattr(election, "_is_up_to_date", lambda state, message: True)
 
 
-def votes_twice_in_a_term(patch: pytest.MonkeyPatch) -> None:
+@planted()
+def votes_twice_in_a_term(patch: Patch) -> None:
     def on_vote(state: RaftState, message: Message) -> None:
         state.hold(VoteResp(state.id, message.from_id, state.term, True))
 
@@ -119,14 +118,14 @@ def votes_twice_in_a_term(patch: pytest.MonkeyPatch) -> None:
     patch.setattr("harness.simulation.invariants.check_promise", lambda member, message: None)
 
 
-def replaces_entries_that_are_equal(patch: pytest.MonkeyPatch) -> None:
-    def new_entries(log: RaftLog, entries: Sequence[Entry]) -> Sequence[Entry]:
-        return entries
+@planted()
+@instead_of(RaftLog, "new_entries")
+def replaces_entries_that_are_equal(log: RaftLog, entries: Sequence[Entry]) -> Sequence[Entry]:
+    return entries
 
-    patch.setattr(RaftLog, "new_entries", new_entries)
 
-
-def commits_entries_that_it_has_not_compared(patch: pytest.MonkeyPatch) -> None:
+@planted()
+def commits_entries_that_it_has_not_compared(patch: Patch) -> None:
     original = replication.on_append
 
     def on_append(state: RaftState, message: Any) -> None:
@@ -136,20 +135,21 @@ def commits_entries_that_it_has_not_compared(patch: pytest.MonkeyPatch) -> None:
     patch.setitem(core._STEPS, Append, on_append)
 
 
-def counts_an_old_write_for_a_new_entry(patch: pytest.MonkeyPatch) -> None:
-    def truncate(durability: Durability, index: int) -> None:
-        durability.written_index = min(durability.written_index, index - 1)
-        durability.stable_index = min(durability.stable_index, index - 1)
+@planted()
+@instead_of(Durability, "truncate")
+def counts_an_old_write_for_a_new_entry(durability: Durability, index: int) -> None:
+    durability.written_index = min(durability.written_index, index - 1)
+    durability.stable_index = min(durability.stable_index, index - 1)
 
-    patch.setattr(Durability, "truncate", truncate)
 
-
-def ignores_the_old_half_of_a_joint_configuration(patch: pytest.MonkeyPatch) -> None:
+@planted("change", "partition", "crash")
+def ignores_the_old_half_of_a_joint_configuration(patch: Patch) -> None:
     patch.setattr(replication, "agreed_value", lambda c, v: quorum.agreed_value(ConfState(c.voters), v))
     patch.setattr(election, "vote_result", lambda c, v: quorum.vote_result(ConfState(c.voters), v))
 
 
-def installs_old_snapshots(patch: pytest.MonkeyPatch) -> None:
+@planted()
+def installs_old_snapshots(patch: Patch) -> None:
     def on_install_snapshot(state: RaftState, message: InstallSnapshot) -> None:
         replication.follow_leader(state, message.from_id)
         state.commit_index = min(state.commit_index, message.snapshot.index - 1)
@@ -158,27 +158,6 @@ def installs_old_snapshots(patch: pytest.MonkeyPatch) -> None:
         state.ack_due = True
 
     patch.setitem(core._STEPS, InstallSnapshot, on_install_snapshot)
-
-
-MEMBERSHIP = ("change", "partition", "crash")
-
-PLANTED: list[tuple[Plant, tuple[str, ...]]] = [
-    (commits_old_terms_by_counting, ()),
-    (sends_votes_before_they_are_durable, ()),
-    (acknowledges_before_the_disk_is_done, ()),
-    (leader_counts_itself_before_its_disk_is_done, ()),
-    (confirms_reads_without_asking, ()),
-    (accepts_any_late_answer_as_confirmation, ()),
-    (serves_reads_before_the_no_op_is_committed, ()),
-    (answers_followers_without_a_quorum, ("partition",)),
-    (votes_for_incomplete_logs, ()),
-    (votes_twice_in_a_term, ()),
-    (replaces_entries_that_are_equal, ()),
-    (commits_entries_that_it_has_not_compared, ()),
-    (counts_an_old_write_for_a_new_entry, ()),
-    (ignores_the_old_half_of_a_joint_configuration, MEMBERSHIP),
-    (installs_old_snapshots, ()),
-]
 
 
 @pytest.mark.parametrize(("plant", "kinds"), PLANTED, ids=lambda value: getattr(value, "__name__", ""))

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterator
-
 import pytest
 
 from harness.simulation.whole.node import WatchHost
@@ -14,13 +11,6 @@ from harness.simulation.whole.system.world import MS, SECOND, Clock, Process, Wo
 
 # `make sim` runs many more.
 SEEDS = range(3)
-
-
-@pytest.fixture(autouse=True)
-def _silence() -> Iterator[None]:
-    logging.disable(logging.CRITICAL)
-    yield
-    logging.disable(logging.NOTSET)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -1,71 +1,60 @@
-"""Mistakes of the watch and api processes, planted like those in `bank`."""
+"""Mistakes of the watch and api processes."""
 
 from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
+from harness.simulation.bugs.planting import BEHIND, KEYS, NARROW, RESTARTS, WATCH, Bug, Patch, around, instead_of
 from quorate.api.calls import lanes, ring, watches
 from quorate.consensus.loop import reads
 from quorate.storage import read_requests as permission
 from quorate.storage import reports
 from quorate.storage.mvcc import kvstore
-from quorate.storage.mvcc.events import pack_events
 from quorate.watch import broadcaster, groups
 from quorate.wire import messages
 from quorate.wire.messages import EVENTS, Kind, Part
 from quorate.wire.watching import MARK, Delivery
 
-Patch = pytest.MonkeyPatch
+CHANGES = ("keys", "transactions", "transactions", "watch", "watch", "watch")
+GROWING = ("learner", "learner", "leader transfer", "leader transfer", "delay")
 
 
 # Watch
 
 
-def a_gap_is_skipped(patch: Patch) -> None:
+@Bug("etcd #17529", 2, ("stop a process", "kill storage"), CHANGES)
+@instead_of(broadcaster.Hub, "_read_gap")
+def a_gap_is_skipped(self: Any, last_revision: int) -> None:
     """etcd #17529: missed events are not read from the history."""
-
-    def _read_gap(self: Any, last_revision: int) -> None:
-        self.revision = last_revision
-
-    patch.setattr(broadcaster.Hub, "_read_gap", _read_gap)
+    self.revision = last_revision
 
 
-def replayed_events_are_sent_again(patch: Patch) -> None:
+@Bug("etcd #15271, #17247", 103, RESTARTS, WATCH)
+@around(broadcaster.Hub, "_deliver")
+def replayed_events_are_sent_again(take: Any, self: Any, body: bytes, with_previous: bool) -> None:
     """etcd #15271, #17247: a watch goes back in time."""
-    take = broadcaster.Hub._deliver
-
-    def _take(self: Any, body: bytes, with_previous: bool) -> None:
-        before, after, _count = EVENTS.unpack_from(body)
-        if before < after <= self.revision:
-            self.revision = before
-        take(self, body, with_previous)
-
-    patch.setattr(broadcaster.Hub, "_deliver", _take)
+    before, after, _count = EVENTS.unpack_from(body)
+    if before < after <= self.revision:
+        self.revision = before
+    take(self, body, with_previous)
 
 
-def a_restarted_watch_process_begins_at_the_present(patch: Patch) -> None:
-    opened = watches.Watches.opened
-
-    def reopened(self: Any, send: Any) -> None:
-        for interest in self._interests.values():
-            interest.next_revision = 1 << 40 if interest.is_live else interest.next_revision
-        opened(self, send)
-
-    patch.setattr(watches.Watches, "opened", reopened)
+@Bug("here", 1, ("kill watch",), WATCH)
+@around(watches.Watches, "opened")
+def a_restarted_watch_process_begins_at_the_present(opened: Any, self: Any, send: Any) -> None:
+    for interest in self._interests.values():
+        interest.next_revision = 1 << 40 if interest.is_live else interest.next_revision
+    opened(self, send)
 
 
-def a_restarted_watch_process_sends_everything_again(patch: Patch) -> None:
-    opened = watches.Watches.opened
-
-    def reopened(self: Any, send: Any) -> None:
-        self.revision = 1
-        opened(self, send)
-
-    patch.setattr(watches.Watches, "opened", reopened)
+@Bug("etcd #20221's class", 8, ("kill watch",), WATCH)
+@around(watches.Watches, "opened")
+def a_restarted_watch_process_sends_everything_again(opened: Any, self: Any, send: Any) -> None:
+    self.revision = 1
+    opened(self, send)
 
 
+@Bug("etcd #15220", 8, ("kill watch", "kill storage"), WATCH)
 def a_progress_mark_is_too_high(patch: Patch) -> None:
     """etcd #15220: a progress notification is ahead of the delivered events."""
 
@@ -77,41 +66,36 @@ def a_progress_mark_is_too_high(patch: Patch) -> None:
     patch.setattr(broadcaster, "MARK", Generous)
 
 
+@Bug("Filter", 1, (), WATCH)
 def filters_are_ignored(patch: Patch) -> None:
     patch.setattr(groups.Fan, "wants", lambda self, is_tombstone: True)
 
 
-def a_resumed_stream_skips_missed_events(patch: Patch) -> None:
-    def resume(self: Any, worker: Any, number: int) -> None:
-        stream = worker.stream(number)
-        if stream.held:
-            stream.held = False
-            worker.held_streams -= 1
-
-    patch.setattr(broadcaster.Hub, "resume", resume)
-
-
-def the_previous_value_is_of_another_change(patch: Patch) -> None:
-    previous_blobs = kvstore.Store.previous_blobs
-
-    def shifted(self: Any, rows: Any) -> Any:
-        return iter([*list(previous_blobs(self, rows))[1:], None])
-
-    patch.setattr(kvstore.Store, "previous_blobs", shifted)
+@Bug("etcd #17529", 0, (), WATCH)
+@instead_of(broadcaster.Hub, "resume")
+def a_resumed_stream_skips_missed_events(self: Any, worker: Any, number: int) -> None:
+    stream = worker.stream(number)
+    if stream.held:
+        stream.held = False
+        worker.held_streams -= 1
 
 
-def the_last_change_is_not_published(patch: Patch) -> None:
-    pack = pack_events
+@Bug("PrevKV", 2, (), WATCH)
+@around(kvstore.Store, "previous_blobs")
+def the_previous_value_is_of_another_change(previous_blobs: Any, self: Any, rows: Any) -> Any:
+    return iter([*list(previous_blobs(self, rows))[1:], None])
 
-    def packed(store: Any, rows: Any, *arguments: Any) -> Any:
-        return pack(store, rows[:-1] if len(rows) > 1 else rows, *arguments)
 
-    patch.setattr(reports, "pack_events", packed)
+@Bug("Reliable", 0, (), WATCH)
+@around(reports, "pack_events")
+def the_last_change_is_not_published(pack: Any, store: Any, rows: Any, *arguments: Any) -> Any:
+    return pack(store, rows[:-1] if len(rows) > 1 else rows, *arguments)
 
 
 # The api process
 
 
+@Bug("jetcd", 2, ("kill consensus", "kill storage"))
 def unanswered_writes_are_repeated(patch: Patch) -> None:
     """jetcd: a write of unknown fate is carried out twice."""
     send = ring.Ring._send_chunks
@@ -131,6 +115,7 @@ def unanswered_writes_are_repeated(patch: Patch) -> None:
     patch.setattr(ring.Ring, "_lost_with", staticmethod(lost_with))
 
 
+@Bug("etcd 0.4, Consul", 0, ("delay", "partition"), nodes=3)
 def linearizable_reads_skip_the_quorum(patch: Patch) -> None:
     """etcd 0.4, Consul: reads without a quorum round."""
     init = ring.Ring.__init__
@@ -143,6 +128,7 @@ def linearizable_reads_skip_the_quorum(patch: Patch) -> None:
     patch.setattr(ring.Ring, "__init__", begun)
 
 
+@Bug("stale reads", 0, GROWING, (*KEYS, *KEYS), nodes=1, seconds=20)
 def direct_reads_continue_with_more_voters(patch: Patch) -> None:
     """A single-member cluster lets storage answer linearizable reads directly. The permission survives the second
     voter.
@@ -151,11 +137,13 @@ def direct_reads_continue_with_more_voters(patch: Patch) -> None:
     patch.setattr(permission.DirectReads, "end", lambda _self: None)
 
 
+@Bug("here", 2, BEHIND, KEYS, nodes=1, links=NARROW)
 def direct_reads_start_before_the_replay_ends(patch: Patch) -> None:
     tell = reads.DirectReads._send_permission
     patch.setattr(reads.DirectReads, "_send_permission", lambda self, index: tell(self, min(index, 1)))
 
 
+@Bug("here", 4, ("kill api",))
 def answers_for_a_predecessor_are_accepted(patch: Patch) -> None:
     """Chunk numbers restart with each worker, and answers are accepted without a check of their incarnation."""
     results = ring.Ring._on_results

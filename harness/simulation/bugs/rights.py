@@ -1,47 +1,41 @@
-"""Mistakes about users and permissions, planted like those in `bank`."""
+"""Mistakes about users and permissions."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import Any
 
-import pytest
-
+from harness.simulation.bugs.planting import RESTARTS, Bug, Patch, around, instead_of
 from quorate.proto import rpc_pb2
 from quorate.storage.auth import access, permissions, store
 from quorate.storage.machine import apply, authorizer
 from quorate.wire import messages
 
-Patch = pytest.MonkeyPatch
+LATE = ("stop a process", "delay", "kill api", "slow links inside")
 
 
-def only_the_called_member_checks_rights(patch: Patch) -> None:
+@Bug("etcd #14571's class", 0, nodes=3, users="simple")
+@around(apply.Applier, "chunk")
+def only_the_called_member_checks_rights(chunk_of: Any, self: Any, chunk: messages.Chunk) -> list[Any]:
     """The other members apply the command without a check, and carry out what the first one rejected."""
-    chunk_of = apply.Applier.chunk
-
-    def applied(self: Any, chunk: messages.Chunk) -> list[Any]:
-        check = self.authorizer.check
-        if chunk.origin.member_id != self.headers.member_id:
-            self.authorizer.check = lambda _op, _identity, _body: None
-        try:
-            return chunk_of(self, chunk)
-        finally:
-            self.authorizer.check = check
-
-    patch.setattr(apply.Applier, "chunk", applied)
+    check = self.authorizer.check
+    if chunk.origin.member_id != self.headers.member_id:
+        self.authorizer.check = lambda _op, _identity, _body: None
+    try:
+        return chunk_of(self, chunk)
+    finally:
+        self.authorizer.check = check
 
 
-def a_caller_keeps_its_first_rights(patch: Patch) -> None:
+@Bug("etcd #14571's class", 9, LATE, nodes=3, users="jwt")
+@around(authorizer.Authorizer, "_known")
+def a_caller_keeps_its_first_rights(known: Any, self: Any, identity: bytes) -> Any:
     """etcd #14571's class: a cached identity outlives a change of permissions."""
-    known = authorizer.Authorizer._known
-
-    def _known(self: Any, identity: bytes) -> Any:
-        self._epoch = self._auth.epoch
-        return known(self, identity)
-
-    patch.setattr(authorizer.Authorizer, "_known", _known)
+    self._epoch = self._auth.epoch
+    return known(self, identity)
 
 
+@Bug("stale caches", 0, LATE, nodes=3, users="simple")
 def cached_rights_outlive_a_change(patch: Patch) -> None:
     """Storage checks against the permissions at the caller's last login, however old they are."""
 
@@ -59,64 +53,52 @@ def cached_rights_outlive_a_change(patch: Patch) -> None:
     patch.setattr(store.AuthStore, "rights_of", lambda self, caller: None)
 
 
-def compiled_rights_are_never_dropped(patch: Patch) -> None:
+@Bug("stale caches", 0, users="simple")
+@instead_of(store.AuthStore, "_raise_revision")
+def compiled_rights_are_never_dropped(self: Any) -> None:
     """Each member continues with the permissions that it compiled before the change, if it had any."""
-
-    def _raise_revision(self: Any) -> None:
-        self.revision += 1
-        self._save_state()
-
-    patch.setattr(store.AuthStore, "_raise_revision", _raise_revision)
+    self.revision += 1
+    self._save_state()
 
 
-def nested_operations_are_not_checked(patch: Patch) -> None:
+@Bug("CVE-2026-33343", 0, users="simple")
+@around(access.Access, "check_txn")
+def nested_operations_are_not_checked(check_txn: Any, self: Any, caller: Any, request: Any) -> None:
     """CVE-2026-33343."""
-    check_txn = access.Access.check_txn
-
-    def checked(self: Any, caller: Any, request: Any) -> None:
-        flat = type(request)(compare=request.compare)
-        for branch, is_checked in ((request.success, flat.success), (request.failure, flat.failure)):
-            is_checked.extend(one for one in branch if not one.HasField("request_txn"))
-        check_txn(self, caller, flat)
-
-    patch.setattr(access.Access, "check_txn", checked)
+    flat = type(request)(compare=request.compare)
+    for branch, is_checked in ((request.success, flat.success), (request.failure, flat.failure)):
+        is_checked.extend(one for one in branch if not one.HasField("request_txn"))
+    check_txn(self, caller, flat)
 
 
-def a_permission_includes_its_range_end(patch: Patch) -> None:
-    covers = permissions.IntervalSet.covers
-    patch.setattr(
-        permissions.IntervalSet,
-        "covers",
-        lambda self, key, range_end: covers(self, key, range_end) or (not range_end and key in self._ends),
-    )
+@Bug("off by one", 0, users="simple")
+@around(permissions.IntervalSet, "covers")
+def a_permission_includes_its_range_end(covers: Any, self: Any, key: bytes, range_end: bytes) -> Any:
+    return covers(self, key, range_end) or (not range_end and key in self._ends)
 
 
+@Bug("intervals", 0, users="jwt")
 def only_the_start_of_a_range_is_checked(patch: Patch) -> None:
     covers = permissions.IntervalSet.covers
     patch.setattr(permissions.IntervalSet, "covers", lambda self, key, _range_end: covers(self, key, b""))
 
 
-def roles_do_not_survive_a_restart(patch: Patch) -> None:
+@Bug("etcd #14571's class", 0, RESTARTS, users="simple")
+@around(store.AuthStore, "load")
+def roles_do_not_survive_a_restart(load: Any, self: Any, rows: Iterable[Any], now_ms: int) -> None:
     """They are also missing from snapshots."""
-    load = store.AuthStore.load
-
-    def loaded(self: Any, rows: Iterable[Any], now_ms: int) -> None:
-        load(self, [row for row in rows if row.table != "role"], now_ms)
-
-    patch.setattr(store.AuthStore, "load", loaded)
+    load(self, [row for row in rows if row.table != "role"], now_ms)
 
 
-def a_restart_disables_auth(patch: Patch) -> None:
+@Bug("etcd #14571", 0, RESTARTS, users="simple")
+@around(store.AuthStore, "load")
+def a_restart_disables_auth(load: Any, self: Any, rows: Iterable[Any], now_ms: int) -> None:
     """etcd #14571: a restarted member does not check callers."""
-    load = store.AuthStore.load
-
-    def loaded(self: Any, rows: Iterable[Any], now_ms: int) -> None:
-        load(self, rows, now_ms)
-        self.enabled = False
-
-    patch.setattr(store.AuthStore, "load", loaded)
+    load(self, rows, now_ms)
+    self.enabled = False
 
 
+@Bug("etcd #14571's class", 1, nodes=3, users="simple")
 def members_enable_auth_at_different_entries(patch: Patch) -> None:
     """etcd #14571's class: some members begin to check callers one entry later than others."""
     change = apply.Applier._change_auth
@@ -141,11 +123,9 @@ def members_enable_auth_at_different_entries(patch: Patch) -> None:
     patch.setattr(apply.Applier, "chunk", applied)
 
 
-def a_deleted_role_keeps_its_users(patch: Patch) -> None:
+@Bug("rights", 0, users="simple")
+@instead_of(store.AuthStore, "_delete_role")
+def a_deleted_role_keeps_its_users(self: Any, body: bytes) -> Any:
     """The role is reported as deleted, but its permissions still work."""
-
-    def _delete_role(self: Any, body: bytes) -> Any:
-        self._raise_revision()
-        return rpc_pb2.AuthRoleDeleteResponse()
-
-    patch.setattr(store.AuthStore, "_delete_role", _delete_role)
+    self._raise_revision()
+    return rpc_pb2.AuthRoleDeleteResponse()
