@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any, Final
 
 import grpc
-from google.protobuf.descriptor import MethodDescriptor
+from google.protobuf.descriptor import Descriptor, MethodDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
@@ -28,6 +28,20 @@ def method_of(name: str) -> MethodDescriptor:
     raise KeyError(name)
 
 
+@cache
+def method_for(request: Descriptor) -> MethodDescriptor:
+    """Descriptor of the first method that takes such a request."""
+    services = [service for file in FILES for service in file.DESCRIPTOR.services_by_name.values()]
+    methods: list[MethodDescriptor] = [method for service in services for method in service.methods]
+    return next(method for method in methods if method.input_type is request)
+
+
+def described(method: MethodDescriptor) -> tuple[str, Any, Any]:
+    """The path, the serializer and the parser of a method, as a channel takes them."""
+    path = f"/{method.containing_service.full_name}/{method.name}"
+    return path, lambda message: message.SerializeToString(), GetMessageClass(method.output_type).FromString
+
+
 class Caller:
     """Calls methods of one endpoint by name, such as `KV/Put`. `grpc.RpcError` carries the server's code and text."""
 
@@ -47,12 +61,7 @@ class Caller:
 
     def unary(self, name: str, request: Message, timeout_s: float = TIMEOUT_S) -> Any:
         """The answer to one call."""
-        method = method_of(name)
-        call = self.channel.unary_unary(
-            f"/{method.containing_service.full_name}/{method.name}",
-            type(request).SerializeToString,
-            GetMessageClass(method.output_type).FromString,
-        )
+        call = self.channel.unary_unary(*described(method_of(name)))
         return call(request, timeout=timeout_s, metadata=self.metadata)
 
     def raw(self, path: str, request: bytes, timeout_s: float = TIMEOUT_S) -> bytes:
@@ -62,12 +71,7 @@ class Caller:
 
     def stream(self, name: str, requests: Iterable[Message], timeout_s: float | None = None) -> Any:
         """A bidirectional stream: iterate it for the answers, and end it with `cancel()`."""
-        method = method_of(name)
-        call = self.channel.stream_stream(
-            f"/{method.containing_service.full_name}/{method.name}",
-            lambda message: message.SerializeToString(),
-            GetMessageClass(method.output_type).FromString,
-        )
+        call = self.channel.stream_stream(*described(method_of(name)))
         return call(iter(requests), timeout=timeout_s, metadata=self.metadata)
 
 
@@ -87,5 +91,5 @@ def calling(
 
 def refusal(error: grpc.RpcError) -> tuple[str, str]:
     """Name of the code, and the text, of a failed call."""
-    assert isinstance(error, grpc.Call)
+    assert isinstance(error, grpc.Call | grpc.aio.AioRpcError)
     return error.code().name, error.details() or ""

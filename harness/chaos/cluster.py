@@ -14,11 +14,12 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final, TypeGuard
+from typing import Any, Final, TypeGuard
 
 import grpc
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from google.protobuf.message import Message
 
 from harness.chaos.calls import AsyncCaller
 from harness.chaos.disks import Disk, why_no_disks
@@ -119,7 +120,7 @@ class ChaosCluster:
     renewal: asyncio.Lock = field(default_factory=asyncio.Lock)  # held while a member is replaced or heals
     compactable: Callable[[], int] = lambda: 0  # highest revision that all collectors have recorded
     compacted: int = 0  # highest revision that a compaction was requested for
-    rounds_served: int = 0  # in which all members of a healthy majority had to serve, and did (`serving.py`)
+    rounds_served: int = 0  # in which all members of a healthy majority had to serve, and did (`service_rule.py`)
     findings: list[str] = field(default_factory=list)  # observations that no fault explains
     notes: list[str] = field(default_factory=list)  # actions and observations, with their times
     began: float = field(default_factory=time.monotonic)
@@ -169,6 +170,16 @@ class ChaosCluster:
                     self.note(f"{node.name}: {pid} {processes.command_line(pid)[-60:]} is {state} in {' '.join(waits)}")
                     self.note(_stacks(pid))
 
+    async def call(self, node: Member, request: Message, timeout_s: float) -> Any:
+        """The answer to a call of the operator. Raises `grpc.RpcError`."""
+        return await self.callers[node.name].unary(request, timeout_s)
+
+    async def attempt(self, node: Member, request: Message, timeout_s: float) -> Any:
+        """Like `call`, but None if the call fails."""
+        with suppress(grpc.RpcError):
+            return await self.call(node, request, timeout_s)
+        return None
+
     async def leader(self, within_s: float = 5.0) -> Member | None:
         """The member that most members name as the leader; None if there is none in time."""
         deadline = time.monotonic() + within_s
@@ -182,24 +193,15 @@ class ChaosCluster:
 
     async def status(self, node: Member, timeout_s: float = 1.0) -> rpc_pb2.StatusResponse | None:
         """The member's own status; None if it does not answer."""
-        try:
-            answer: rpc_pb2.StatusResponse = await self.callers[node.name].unary(
-                "Maintenance/Status", rpc_pb2.StatusRequest(), timeout_s
-            )
-        except grpc.RpcError:
-            return None
+        answer: rpc_pb2.StatusResponse | None = await self.attempt(node, rpc_pb2.StatusRequest(), timeout_s)
         return answer
 
     async def members(self, nodes: Sequence[Member]) -> Sequence[rpc_pb2.Member] | None:
         """The member list, from the first of these nodes that answers with a quorum; None if none does."""
         request = rpc_pb2.MemberListRequest(linearizable=True)
         for node in nodes:
-            try:
-                answer = await self.callers[node.name].unary("Cluster/MemberList", request, 5.0)
-            except grpc.RpcError:
-                continue
-            members: Sequence[rpc_pb2.Member] = answer.members
-            return members
+            if answer := await self.attempt(node, request, 5.0):
+                return list(answer.members)
         return None
 
     async def learn_names(self) -> None:
@@ -366,10 +368,7 @@ async def until_ready(cluster: ChaosCluster, node: Member, within_s: float = REA
     request = rpc_pb2.PutRequest(key=b"ready", value=b"1")
     deadline = time.monotonic() + within_s
     while time.monotonic() < deadline:
-        try:
-            await cluster.callers[node.name].unary("KV/Put", request, within_s)
-        except grpc.RpcError:
-            await asyncio.sleep(POLL_S)
-        else:
+        if await cluster.attempt(node, request, within_s):
             return True
+        await asyncio.sleep(POLL_S)
     return False

@@ -13,7 +13,7 @@ LANES: Final = (2, 3, 4)  # highest number of concurrent faults
 SHARE: Final = (0.4, 0.7, 1.0)  # of all kinds, for one run: some mixtures would never occur if each run used all kinds
 SECONDS: Final = (0.3, 5.0)
 PAUSE_S: Final = (0.0, 6.0)
-# Some runs have one fault at a time, but a long one, during which the other members have to serve (`serving.py`).
+# Some runs have one fault at a time, but a long one, during which the other members have to serve (`service_rule.py`).
 ALONE: Final = 0.25
 ALONE_SECONDS: Final = (20.0, 60.0)
 ALONE_PAUSE_S: Final = (2.0, 10.0)

@@ -7,17 +7,17 @@ import random
 import time
 import traceback
 from collections import Counter
-from collections.abc import Coroutine, Sequence
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Final
 
 import grpc
 
+from harness.callers.rpc import refusal
 from harness.chaos import backups, swaps
-from harness.chaos.calls import refusal
-from harness.chaos.clients.crowd import Crowd
-from harness.chaos.clients.watchers import joined
+from harness.chaos.clients.crowd import ChaosClient, Crowd
+from harness.chaos.clients.watchers import Watcher, joined
 from harness.chaos.clients.workload import Clients
-from harness.chaos.cluster import ChaosCluster, chaos_cluster
+from harness.chaos.cluster import ChaosCluster, Member, chaos_cluster
 from harness.chaos.faults import file_damage, joining, load, machines, maintenance, network, processes, starts
 from harness.chaos.faults.registry import FAULTS, Fault, NotNow
 from harness.chaos.links import Rule
@@ -55,7 +55,7 @@ async def run(
             watching = [group.create_task(cluster.supervise_all()), group.create_task(machines.watch_room(cluster))]
             collecting = [group.create_task(collector.run()) for collector in clients.collectors]
             began = time.monotonic()
-            working = [group.create_task(_without_excuse(cluster, work)) for work in clients.work()]
+            working = [group.create_task(_without_excuse(cluster, each)) for each in clients.acting]
             if earlier is None:
                 serving = group.create_task(watch_service(cluster))
                 disturbing = group.create_task(backups.disturb(cluster))
@@ -88,10 +88,10 @@ async def run(
         return record
 
 
-async def _without_excuse(cluster: ChaosCluster, work: Coroutine[Any, Any, None]) -> None:
+async def _without_excuse(cluster: ChaosCluster, client: ChaosClient | Watcher) -> None:
     """Run a client. Its own exception is a finding and does not end the run."""
     try:
-        await work
+        await client.run()
     except Exception as error:  # any error: the other clients go on, and the history is still checked
         cluster.finding(f"a client failed: {error!r}")
 
@@ -188,7 +188,7 @@ async def _settle(cluster: ChaosCluster, clients: Clients) -> None:
             await machines.disarm(cluster)
             last = 0
             for node in cluster.nodes:
-                last = max(last, await _put_until_accepted(cluster, node.name))
+                last = max(last, await _put_until_accepted(cluster, node))
             await clients.collected(last)
             while not await _everyone_votes(cluster):  # noqa: ASYNC110 - the state of another process
                 await asyncio.sleep(0.2)
@@ -205,13 +205,13 @@ async def _settle(cluster: ChaosCluster, clients: Clients) -> None:
     await _compare(cluster, clients)
 
 
-async def _put_until_accepted(cluster: ChaosCluster, name: str) -> int:
-    request = rpc_pb2.PutRequest(key=b"final", value=name.encode())
+async def _put_until_accepted(cluster: ChaosCluster, node: Member) -> int:
+    request = rpc_pb2.PutRequest(key=b"final", value=node.name.encode())
     while True:
         try:
-            return int((await cluster.callers[name].unary("KV/Put", request, 5.0)).header.revision)
+            return int((await cluster.call(node, request, 5.0)).header.revision)
         except grpc.RpcError as error:
-            cluster.note(f"final put at {name}: {' '.join(refusal(error))}")
+            cluster.note(f"final put at {node.name}: {' '.join(refusal(error))}")
             if "space exceeded" in refusal(error)[1]:
                 await machines.disarm(cluster)
         await asyncio.sleep(0.2)
@@ -223,26 +223,21 @@ async def _everyone_votes(cluster: ChaosCluster) -> bool:
 
 
 async def _leases(cluster: ChaosCluster) -> list[int]:
-    try:
-        caller = cluster.callers[cluster.nodes[0].name]
-        answer = await caller.unary("Lease/LeaseLeases", rpc_pb2.LeaseLeasesRequest(), 5.0)
-    except grpc.RpcError:
-        return [-1]
-    return [status.ID for status in answer.leases]
+    answer = await cluster.attempt(cluster.nodes[0], rpc_pb2.LeaseLeasesRequest(), 5.0)
+    return [status.ID for status in answer.leases] if answer else [-1]
 
 
 async def _compare(cluster: ChaosCluster, clients: Clients) -> None:
     """Check that all members have the same content at the last revision, by hash and key by key."""
     try:
-        last = await _put_until_accepted(cluster, cluster.nodes[0].name)
+        last = await _put_until_accepted(cluster, cluster.nodes[0])
         await clients.collected(last)
         hashes, contents = {}, {}
         for node in cluster.nodes:
-            caller = cluster.callers[node.name]
-            answer = await caller.unary("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=last), 20.0)
+            answer = await cluster.call(node, rpc_pb2.HashKVRequest(revision=last), 20.0)
             hashes[node.name] = (answer.hash, answer.compact_revision)
             read = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
-            contents[node.name] = [kv.SerializeToString() for kv in (await caller.unary("KV/Range", read, 20.0)).kvs]
+            contents[node.name] = [kv.SerializeToString() for kv in (await cluster.call(node, read, 20.0)).kvs]
     except grpc.RpcError as error:
         report = cluster.late if refusal(error)[0] == "DEADLINE_EXCEEDED" else cluster.finding
         report(f"a member does not answer in the end: {refusal(error)}")

@@ -8,16 +8,13 @@ from typing import Final
 
 import grpc
 
+from harness.checking.client import TOKEN_TROUBLE
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
 
 Login = Callable[[rpc_pb2.AuthenticateRequest, float], Awaitable[rpc_pb2.AuthenticateResponse]]
 
 PASSWORD: Final = "secret"
-# The token is missing, expired, or older than a change of users. The request had no effect; the client logs in again.
-TOKEN_TROUBLE: Final = frozenset(
-    (errors.USER_EMPTY.text, errors.INVALID_AUTH_TOKEN.text, errors.AUTH_OLD_REVISION.text)
-)
 
 
 class User:

@@ -12,7 +12,8 @@ from typing import Final
 
 import grpc
 
-from harness.callers.rpc import Caller, refusal
+from harness.callers.rpc import Caller, calling, method_for, refusal
+from harness.checking.calls import Action
 from harness.checking.history import Change, Fate, Kind, Operation
 from harness.deadlines import wait_until
 from quorate.proto import kv_pb2, rpc_pb2
@@ -25,7 +26,7 @@ PAUSE_AFTER_FAILURE_S: Final = 0.02
 _NAMES: Final = itertools.count(1)
 
 
-class Client(threading.Thread):
+class ClientThread(threading.Thread):
     """One client with one call at a time. After an error, it moves to the next endpoint."""
 
     def __init__(
@@ -81,44 +82,19 @@ class Client(threading.Thread):
         kind, key = self._dice.choice(KINDS), self._dice.choice(self._keys)
         self._kind = kind
         value = b"%s/%d/%d" % (key, self.number, count) if kind in (Kind.PUT, Kind.CAS) else b""
-        expected = self._known.get(key, 0)
+        action = Action(kind, key, value, self._known.get(key, 0))
         client = self.number * 1000 + self._at  # a serializable read never goes back on one member; it may on another
-        invoked = time.monotonic_ns()
+        request, invoked = action.request(), time.monotonic_ns()
         try:
-            answer = self._call(kind, key, value, expected)
+            answer = self._callers[self._at].unary(f"KV/{method_for(request.DESCRIPTOR).name}", request, TIMEOUT_S)
         except grpc.RpcError as error:
-            if kind not in (Kind.GET, Kind.STALE_GET):
+            if action.is_write:
                 fate = Fate.REFUSED if refusal(error)[1] in WITHOUT_EFFECT else Fate.UNKNOWN
-                returned = time.monotonic_ns()
-                self.operations.append(Operation(client, kind, key, value, expected, invoked, returned, fate))
+                self.operations.append(Operation(client, *action, invoked, time.monotonic_ns(), fate))
             raise
-        revision, succeeded, pair = answer
-        seen = (pair.value, pair.mod_revision) if pair is not None else (None, 0)
-        self._known[key] = revision if succeeded or kind is Kind.PUT else seen[1]
-        self.operations.append(
-            Operation(
-                client, kind, key, value, expected, invoked, time.monotonic_ns(), Fate.DONE, revision, succeeded, *seen
-            )
-        )
-
-    def _call(self, kind: Kind, key: bytes, value: bytes, expected: int) -> tuple[int, bool, kv_pb2.KeyValue | None]:
-        """(revision, succeeded, the pair read)."""
-        caller = self._callers[self._at]
-        match kind:
-            case Kind.PUT:
-                put = rpc_pb2.PutRequest(key=key, value=value)
-                return caller.unary("KV/Put", put, TIMEOUT_S).header.revision, False, None
-            case Kind.DELETE:
-                answer = caller.unary("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key), TIMEOUT_S)
-                return answer.header.revision, answer.deleted > 0, None
-            case Kind.CAS:
-                answer = caller.unary("KV/Txn", _swap(key, value, expected), TIMEOUT_S)
-                kvs = [] if answer.succeeded else answer.responses[0].response_range.kvs
-                return answer.header.revision, answer.succeeded, kvs[0] if kvs else None
-            case _:
-                read = rpc_pb2.RangeRequest(key=key, serializable=kind is Kind.STALE_GET)
-                answer = caller.unary("KV/Range", read, TIMEOUT_S)
-                return answer.header.revision, False, answer.kvs[0] if answer.kvs else None
+        done = Operation(client, *action, invoked, time.monotonic_ns(), Fate.DONE, *action.result(answer))
+        self._known[key] = done.revision if done.succeeded or kind is Kind.PUT else done.seen_mod_revision
+        self.operations.append(done)
 
 
 class Traffic:
@@ -128,7 +104,7 @@ class Traffic:
         self._stopping = threading.Event()
         name = next(_NAMES)
         names = [b"%d/%d" % (name, n) for n in range(keys)]
-        self.clients = [Client(number, endpoints, names, seed, self._stopping) for number in range(clients)]
+        self.clients = [ClientThread(number, endpoints, names, seed, self._stopping) for number in range(clients)]
         for client in self.clients:
             client.start()
 
@@ -176,8 +152,7 @@ def traffic(endpoints: Sequence[str], clients: int = 6, keys: int = 5, seed: int
 
 def committed_log(endpoint: str) -> list[Change]:
     """Every change of the store so far, as one member sends it to a watcher."""
-    caller = Caller(endpoint)
-    try:
+    with calling(endpoint) as caller:
         last = caller.unary("KV/Range", rpc_pb2.RangeRequest(key=b"\0"), TIMEOUT_S).header.revision
         create = rpc_pb2.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=2)
         requests = _then_wait(rpc_pb2.WatchRequest(create_request=create))
@@ -191,17 +166,8 @@ def committed_log(endpoint: str) -> list[Change]:
                 log.append(Change(event.kv.mod_revision, event.kv.key, value))
         answers.cancel()
         return log
-    finally:
-        caller.channel.close()
 
 
 def _then_wait(request: rpc_pb2.WatchRequest) -> Iterator[rpc_pb2.WatchRequest]:
     yield request
     threading.Event().wait(60.0)
-
-
-def _swap(key: bytes, value: bytes, expected: int) -> rpc_pb2.TxnRequest:
-    compare = rpc_pb2.Compare(key=key, target=rpc_pb2.Compare.MOD, mod_revision=expected)
-    put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=value))
-    get = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=key))
-    return rpc_pb2.TxnRequest(compare=[compare], success=[put], failure=[get])

@@ -6,7 +6,8 @@ import asyncio
 
 import pytest
 
-from harness.chaos.service_rule import SETTLE_S, Service, Sight
+from harness.chaos.service_rule import SETTLE_S
+from harness.checking.service import ServiceRule, Sight
 
 ALL = frozenset(range(3))
 ISOLATED = {(0, 1), (1, 0), (0, 2), (2, 0)}
@@ -16,18 +17,18 @@ BRIDGE = {(0, 1), (1, 0)}
 @pytest.mark.parametrize(
     ("sight", "majority"),
     [
-        (Sight(3, ALL), {0, 1, 2}),
-        (Sight(3, frozenset({0, 2})), {0, 2}),
-        (Sight(3, frozenset({0})), set()),
-        (Sight(3, ALL, cut=frozenset(ISOLATED)), {1, 2}),
-        (Sight(3, frozenset({0, 1}), cut=frozenset(ISOLATED)), set()),
-        (Sight(3, ALL, cut=frozenset(BRIDGE)), set()),
-        (Sight(3, ALL, poor=frozenset({(0, 1)})), set()),
-        (Sight(5, frozenset(range(5)), cut=frozenset((a, b) for a in (3, 4) for b in (0, 1, 2))), set()),
+        (Sight(ALL, ALL), {0, 1, 2}),
+        (Sight(ALL, frozenset({0, 2})), {0, 2}),
+        (Sight(ALL, frozenset({0})), set()),
+        (Sight(ALL, ALL, cut=frozenset(ISOLATED)), {1, 2}),
+        (Sight(ALL, frozenset({0, 1}), cut=frozenset(ISOLATED)), set()),
+        (Sight(ALL, ALL, cut=frozenset(BRIDGE)), set()),
+        (Sight(ALL, ALL, poor=frozenset({(0, 1)})), set()),
+        (Sight(range(5), frozenset(range(5)), cut=frozenset((a, b) for a in (3, 4) for b in (0, 1, 2))), set()),
     ],
 )
 def test_the_majority_is_healthy_and_evenly_connected(sight: Sight, majority: set[int]) -> None:
-    assert majority == sight.majority()
+    assert majority == sight.majority(len(sight.members))
 
 
 def judged(answering: set[int], seconds: int, majorities: dict[int, frozenset[int]]) -> tuple[int, list[int]]:
@@ -40,11 +41,11 @@ def judged(answering: set[int], seconds: int, majorities: dict[int, frozenset[in
             await asyncio.Event().wait()
 
     async def whole() -> tuple[int, list[int]]:
-        service = Service(3, ask, answer_s=5.0)
+        service = ServiceRule(lambda number: asyncio.create_task(ask(number)), SETTLE_S, answer_within=5.0)
         late, majority = [], ALL
         for second in range(seconds):
             majority = majorities.get(second, majority)
-            late += service.look(float(second), majority)
+            late += service.look(float(second), majority, len(ALL))
             await asyncio.sleep(0)
         service.close()
         return service.rounds, late

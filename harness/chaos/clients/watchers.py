@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import random
 import time
+from collections.abc import AsyncIterator
 from typing import Final
 
 import grpc
 
-from harness.chaos.calls import AsyncCaller, refusal
+from harness.callers.rpc import refusal
+from harness.chaos.calls import AsyncCaller
 from harness.chaos.clients.crowd import Crowd
 from harness.chaos.clients.registers import KEYS, PREFIX, PREFIX_END
-from harness.chaos.clients.tenants import LEASED, one
+from harness.chaos.clients.tenants import LEASED
 from harness.checking.history import Change
 from harness.checking.watches import Event, Told, Watching
 from quorate.proto import kv_pb2, rpc_pb2
@@ -39,9 +41,7 @@ class Watcher:
 
     def _request(self) -> rpc_pb2.WatchCreateRequest:
         """A key, the registers' keys, the keys with leases, or all keys; from now, a past revision or a future one."""
-        key, range_end = self._dice.choice(
-            ((PREFIX + b"%d" % self._dice.randrange(KEYS), b""), (PREFIX, PREFIX_END), (LEASED, b"leased0"))
-        )
+        key, range_end = self._dice.choice(((self._dice.choice(KEYS), b""), (PREFIX, PREFIX_END), (LEASED, b"leased0")))
         start = self._dice.choice((0, self._revision - self._dice.randrange(BACK_AT_MOST), self._revision + 50))
         return rpc_pb2.WatchCreateRequest(
             key=key,
@@ -60,10 +60,10 @@ class Watcher:
         try:
             await self._caller.user.log_in(self._caller.login, LOGIN_S_MAX)
         except grpc.RpcError as error:
-            await self._crowd.failed(refusal(error))
+            await self._crowd.failed(*refusal(error))
             return 0
         token = self._caller.user.token
-        call = self._caller.stream("Watch/Watch", one(rpc_pb2.WatchRequest(create_request=create), ended), None)
+        call = self._caller.stream("Watch/Watch", _one(rpc_pb2.WatchRequest(create_request=create), ended), None)
         try:
             async with asyncio.timeout(seconds):
                 while (answer := await call.read()) is not grpc.aio.EOF:
@@ -73,7 +73,7 @@ class Watcher:
                         compacted = answer.compact_revision
                         if not compacted:
                             self._caller.user.refused(token, answer.cancel_reason)
-                            await self._crowd.failed(("UNAVAILABLE", f"watcher: {answer.cancel_reason}"))
+                            await self._crowd.failed("UNAVAILABLE", f"watcher: {answer.cancel_reason}")
                         break
                     if not answer.created or answer.events:
                         self._take(answer, create.prev_kv, told)
@@ -81,13 +81,14 @@ class Watcher:
             pass
         except grpc.RpcError as error:
             self._caller.user.refused(token, refusal(error)[1])
-            await self._crowd.failed(refusal(error))
+            await self._crowd.failed(*refusal(error))
         finally:
             ended.set()
             call.cancel()
             if start:
                 name = f"{self.name} #{len(self.done)}"
                 self.done.append(Watching(name, create.key, create.range_end, start, told, compacted))
+                self._crowd.histories.watchings.append(self.done[-1])
         return compacted
 
     def _take(self, answer: rpc_pb2.WatchResponse, prev_kv: bool, told: list[Told]) -> None:
@@ -103,7 +104,6 @@ class Collector(Watcher):
         super().__init__(crowd, name, caller)
         self.next_revision = 2
         self.seen_ns: dict[int, int] = {}
-        self.ended = asyncio.Event()
 
     async def run(self) -> None:
         """Watch until cancelled."""
@@ -151,3 +151,9 @@ def _event(event: kv_pb2.Event, prev_kv: bool) -> Event:
     before = event.prev_kv.mod_revision if prev_kv else -1
     is_create = not deleted and kv.create_revision == kv.mod_revision and kv.version == 1
     return Event(kv.mod_revision, kv.key, None if deleted else kv.value, is_create, before)
+
+
+async def _one(request: rpc_pb2.WatchRequest, ended: asyncio.Event) -> AsyncIterator[rpc_pb2.WatchRequest]:
+    """A request stream with one request that stays open until `ended`."""
+    yield request
+    await ended.wait()

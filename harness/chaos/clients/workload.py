@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from harness.chaos.calls import AsyncCaller
-from harness.chaos.clients.crowd import Crowd
-from harness.chaos.clients.impatient import Impatient
-from harness.chaos.clients.registers import Registers
-from harness.chaos.clients.rights import GUEST, WORKER, Administrator, Guest
+from harness.chaos.clients.crowd import ChaosClient, Crowd
+from harness.chaos.clients.registers import ImpatientWriter, Registers
+from harness.chaos.clients.rights import Administrator, Guest
 from harness.chaos.clients.tenants import LeaseHolder, Locker
-from harness.chaos.clients.watchers import Collector, Watcher
+from harness.chaos.clients.watchers import Collector, Watcher, joined
 from harness.chaos.cluster import ChaosCluster
 from harness.chaos.users import Anonymous, User
+from harness.checking.client import Histories
+from harness.checking.permissions import GUEST, WORKER
 
 CLIENTS: Final = 48  # that use registers
 TIMEOUTS_S: Final = (1.0, 2.0, 8.0)
@@ -28,32 +28,15 @@ class Clients:
     """All clients of a run."""
 
     crowd: Crowd
-    registers: list[Registers] = field(default_factory=list)
-    impatient: list[Impatient] = field(default_factory=list)
-    lease_holders: list[LeaseHolder] = field(default_factory=list)
-    lockers: list[Locker] = field(default_factory=list)
-    watchers: list[Watcher] = field(default_factory=list)
+    acting: list[ChaosClient | Watcher] = field(default_factory=list)  # until the crowd stops
     collectors: list[Collector] = field(default_factory=list)
-    guests: list[Guest] = field(default_factory=list)
-    administrator: Administrator | None = None  # None for a run without users
     callers: list[AsyncCaller] = field(default_factory=list)
 
-    @property
-    def writers(self) -> list[Registers | Impatient]:
-        return [*self.registers, *self.impatient]
-
-    def work(self) -> Iterator[Coroutine[Any, Any, None]]:
-        """The tasks of all clients that stop when the crowd stops."""
-        for writer in self.writers:
-            yield writer.run()
-        for tenant in (*self.lease_holders, *self.lockers):
-            yield tenant.run()
-        for guest in self.guests:
-            yield guest.run()
-        if self.administrator is not None:
-            yield self.administrator.run()
-        for watcher in self.watchers:
-            yield watcher.run()
+    def histories(self) -> Histories:
+        """The records of all clients, with the log that the collectors received."""
+        histories = self.crowd.histories
+        histories.log, histories.seen_ns = joined(self.collectors)
+        return histories
 
     async def collected(self, revision: int) -> None:
         """Return when all collectors have received the revision."""
@@ -72,23 +55,23 @@ class Clients:
             row = places[name % 2]
             # Every third client stays with one member, so that the member has clients as soon as it is back.
             reached = [*row[home:], *row[:home]] if name // len(cluster.nodes) % 3 else [row[home]]
-            clients.registers.append(Registers(crowd, name, reached, TIMEOUTS_S[name % len(TIMEOUTS_S)]))
+            clients.acting.append(Registers(crowd, name, reached, TIMEOUTS_S[name % len(TIMEOUTS_S)]))
         for number, node in enumerate(cluster.nodes):
             callers = [AsyncCaller(node.endpoint, worker) for _ in range(2)]
             clients.callers += callers
-            clients.impatient.append(Impatient(crowd, 4000 + number, callers[0]))
-            clients.lease_holders += [LeaseHolder(crowd, 1000 + 10 * number + n, callers[0]) for n in range(2)]
-            clients.lockers += [Locker(crowd, 2000 + 10 * number + n, callers[0]) for n in range(2)]
-            clients.watchers += [Watcher(crowd, f"watcher {number}/{n}", callers[1]) for n in range(2)]
+            clients.acting.append(ImpatientWriter(crowd, 4000 + number, callers[0]))
+            clients.acting += [LeaseHolder(crowd, 1000 + 10 * number + n, callers[0]) for n in range(2)]
+            clients.acting += [Locker(crowd, 2000 + 10 * number + n, callers[0]) for n in range(2)]
+            clients.acting += [Watcher(crowd, f"watcher {number}/{n}", callers[1]) for n in range(2)]
             clients.collectors.append(Collector(crowd, f"collector {number}", callers[1]))
-        crowd.clients = len(clients.registers)
+        crowd.clients = CLIENTS
         if cluster.users is not None:
             operators = list(cluster.callers.values())
-            clients.administrator = administrator = Administrator(crowd, operators, cluster.users.begin_share * seconds)
+            clients.acting.append(Administrator(crowd, 5000, operators, cluster.users.begin_share * seconds))
             known, strangers = User(GUEST), (Anonymous(""), Anonymous("", "made.up"))
             for number, node in enumerate(cluster.nodes):
                 for n, user in enumerate((known, known, strangers[number % 2])):
                     caller = AsyncCaller(node.endpoint, user)
                     clients.callers.append(caller)
-                    clients.guests.append(Guest(crowd, 3000 + 10 * number + n, caller, administrator))
+                    clients.acting.append(Guest(crowd, 3000 + 10 * number + n, caller))
         return clients

@@ -17,8 +17,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import grpc
-
 from harness.chaos.cluster import ChaosCluster, Member, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault
 from quorate.proto import rpc_pb2
@@ -210,11 +208,7 @@ async def _is_healed(cluster: ChaosCluster, node: Member) -> bool:
         return False
     cluster.network.know(mine.ID, cluster.nodes.index(node))
     put = rpc_pb2.PutRequest(key=b"healed", value=node.name.encode())
-    try:
-        await cluster.callers[node.name].unary("KV/Put", put, 3.0)
-    except grpc.RpcError:
-        return False
-    return True
+    return await cluster.attempt(node, put, 3.0) is not None
 
 
 def _segments(member: Path) -> list[Path]:

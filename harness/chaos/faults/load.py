@@ -15,6 +15,7 @@ from harness.chaos.cluster import TXN_OPS_MAX, ChaosCluster
 from harness.chaos.faults import network
 from harness.chaos.faults.registry import fault, several
 from harness.chaos.links import Rule
+from harness.checking.calls import put
 from quorate.proto import rpc_pb2 as rpc
 
 JOBS: Final = b"job/"
@@ -41,9 +42,9 @@ async def slow_requests(cluster: ChaosCluster, dice: random.Random, seconds: flo
 
 
 async def _create_jobs(caller: AsyncCaller) -> None:
-    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=JOBS + b"%d" % number)) for number in range(TXN_OPS_MAX)]
+    puts = [put(JOBS + b"%d" % number) for number in range(TXN_OPS_MAX)]
     is_absent = rpc.Compare(key=JOBS + b"0", target=rpc.Compare.VERSION, version=0)
-    await caller.unary("KV/Txn", rpc.TxnRequest(compare=[is_absent], success=puts), ANSWER_S)
+    await caller.unary(rpc.TxnRequest(compare=[is_absent], success=puts), ANSWER_S)
 
 
 async def _sort_jobs(caller: AsyncCaller, times: int) -> float:
@@ -55,9 +56,9 @@ async def _sort_jobs(caller: AsyncCaller, times: int) -> float:
         sort_target=rpc.RangeRequest.VERSION,
         sort_order=rpc.RangeRequest.DESCEND,
     )
-    steps = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"sorted")), *[rpc.RequestOp(request_range=newest)] * times]
+    steps = [put(b"sorted"), *[rpc.RequestOp(request_range=newest)] * times]
     began = time.monotonic()
-    await caller.unary("KV/Txn", rpc.TxnRequest(success=steps), ANSWER_S)
+    await caller.unary(rpc.TxnRequest(success=steps), ANSWER_S)
     return time.monotonic() - began
 
 

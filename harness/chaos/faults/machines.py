@@ -115,11 +115,11 @@ async def disarm(cluster: ChaosCluster) -> None:
     request = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET)
     for caller in cluster.callers.values():
         try:
-            for alarm in (await caller.unary("Maintenance/Alarm", request, 2.0)).alarms:
+            for alarm in (await caller.unary(request, 2.0)).alarms:
                 off = rpc_pb2.AlarmRequest(
                     action=rpc_pb2.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm
                 )
-                await caller.unary("Maintenance/Alarm", off, 2.0)
+                await caller.unary(off, 2.0)
             return
         except grpc.RpcError:
             continue

@@ -6,12 +6,12 @@ import asyncio
 import hashlib
 import random
 import shutil
-from collections.abc import Awaitable
+from typing import Any
 
 import grpc
 from google.protobuf.message import Message
 
-from harness.chaos.calls import refusal
+from harness.callers.rpc import refusal
 from harness.chaos.cluster import ChaosCluster, Member
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, several
 from quorate.proto import rpc_pb2
@@ -23,24 +23,21 @@ LONG_CALL_S_MAX = 20.0
 @fault("compaction", weight=2)
 async def compaction(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Compact up to a few revisions below the highest that all collectors have received."""
-    caller = cluster.callers[dice.choice(cluster.nodes).name]
+    node = dice.choice(cluster.nodes)
     revision = cluster.compactable() - dice.choice((0, 1, 10, 500))
     if revision <= 2:
         raise NotNow
     cluster.compacted = max(cluster.compacted, revision)
     request = rpc_pb2.CompactionRequest(revision=revision, physical=dice.random() < 0.3)
     cluster.note(f"compact to {revision}{' physically' if request.physical else ''}")
-    await _asked(cluster, caller.unary("KV/Compact", request, CALL_S_MAX))
+    await _asked(cluster, node, request)
 
 
 @fault("defragmentation")
 async def defragmentation(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     node = dice.choice(cluster.nodes)
     cluster.note(f"defragment {node.name}")
-    await _asked(
-        cluster,
-        cluster.callers[node.name].unary("Maintenance/Defragment", rpc_pb2.DefragmentRequest(), LONG_CALL_S_MAX),
-    )
+    await _asked(cluster, node, rpc_pb2.DefragmentRequest(), LONG_CALL_S_MAX)
 
 
 @fault("backup")
@@ -49,7 +46,7 @@ async def backup(cluster: ChaosCluster, dice: random.Random, seconds: float) -> 
     node = dice.choice(cluster.nodes)
     cluster.note(f"back up {node.name}")
     size, digest, tail = 0, hashlib.sha256(), b""
-    call = cluster.callers[node.name].told("Maintenance/Snapshot", rpc_pb2.SnapshotRequest(), LONG_CALL_S_MAX)
+    call = cluster.callers[node.name].told(rpc_pb2.SnapshotRequest(), LONG_CALL_S_MAX)
     try:
         async for answer in call:
             size += len(answer.blob)
@@ -74,13 +71,13 @@ async def move_leader(cluster: ChaosCluster, dice: random.Random, seconds: float
     to = dice.choice([member for member, number in cluster.network.names.items() if number != own])
     cluster.note(f"move the leader from {leader.name} to {to:x}")
     request = rpc_pb2.MoveLeaderRequest(targetID=to)
-    await _asked(cluster, cluster.callers[leader.name].unary("Maintenance/MoveLeader", request, CALL_S_MAX))
+    await _asked(cluster, leader, request)
 
 
 @fault("hash of one member")
 async def hash_one(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     node = dice.choice(cluster.nodes)
-    await _asked(cluster, cluster.callers[node.name].unary("Maintenance/HashKV", rpc_pb2.HashKVRequest(), CALL_S_MAX))
+    await _asked(cluster, node, rpc_pb2.HashKVRequest())
 
 
 @fault("member replacement", several)
@@ -122,7 +119,7 @@ async def remove(cluster: ChaosCluster, node: Member, member: int) -> None:
     """Repeat the request until the member is removed. A request without an answer may have been carried out."""
     others = [other for other in cluster.nodes if other is not node]
     cluster.note(f"remove {node.name} ({member:x})")
-    while not await _until_done(cluster, others, "Cluster/MemberRemove", rpc_pb2.MemberRemoveRequest(ID=member)):
+    while not await _until_done(cluster, others, rpc_pb2.MemberRemoveRequest(ID=member)):
         members = await cluster.members(others)
         if members is not None and member not in {each.ID for each in members}:
             return
@@ -140,7 +137,7 @@ async def wipe(node: Member) -> None:
 async def promote(cluster: ChaosCluster, node: Member, member: int) -> None:
     others = [other for other in cluster.nodes if other is not node]
     request = rpc_pb2.MemberPromoteRequest(ID=member)
-    while not await _until_done(cluster, others, "Cluster/MemberPromote", request):
+    while not await _until_done(cluster, others, request):
         members = await cluster.members(others)
         if members is not None and member not in {each.ID for each in members if each.isLearner}:
             return  # it votes already, or it was removed
@@ -151,38 +148,28 @@ async def _add(cluster: ChaosCluster, others: list[Member], url: str, learner: b
     request = rpc_pb2.MemberAddRequest(peerURLs=[url], isLearner=learner)
     while True:
         for other in others:
-            try:
-                answer = await cluster.callers[other.name].unary("Cluster/MemberAdd", request, CALL_S_MAX)
+            if answer := await _asked(cluster, other, request):
                 return int(answer.member.ID)
-            except grpc.RpcError as error:
-                cluster.note(f"refused: {' '.join(refusal(error))}")
-            try:
-                members = await cluster.callers[other.name].unary(
-                    "Cluster/MemberList", rpc_pb2.MemberListRequest(linearizable=True), CALL_S_MAX
-                )
-                for member in members.members:
-                    if list(member.peerURLs) == [url]:
-                        return int(member.ID)
-            except grpc.RpcError:
-                pass
+            for member in await cluster.members([other]) or ():
+                if list(member.peerURLs) == [url]:
+                    return int(member.ID)
             await asyncio.sleep(0.3)
 
 
-async def _until_done(cluster: ChaosCluster, nodes: list[Member], name: str, request: Message) -> bool:
+async def _until_done(cluster: ChaosCluster, nodes: list[Member], request: Message) -> bool:
     """Ask one node after the other, for some rounds. Whether one of them accepted."""
     for _ in range(5):
         for node in nodes:
-            if await _asked(cluster, cluster.callers[node.name].unary(name, request, CALL_S_MAX)):
+            if await _asked(cluster, node, request):
                 return True
             await asyncio.sleep(0.2)
     return False
 
 
-async def _asked(cluster: ChaosCluster, call: Awaitable[object]) -> bool:
-    """Whether the call succeeded. Errors are noted."""
+async def _asked(cluster: ChaosCluster, node: Member, request: Message, timeout_s: float = CALL_S_MAX) -> Any:
+    """The answer, or None after an error, which is noted."""
     try:
-        await call
+        return await cluster.call(node, request, timeout_s)
     except grpc.RpcError as error:
         cluster.note(f"refused: {' '.join(refusal(error))}")
-        return False
-    return True
+        return None

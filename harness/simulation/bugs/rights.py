@@ -16,7 +16,7 @@ LATE = ("stop a process", "delay", "kill api", "slow links inside")
 
 @Bug("etcd #14571's class", 0, nodes=3, users="simple")
 @around(apply.Applier, "chunk")
-def only_the_called_member_checks_rights(chunk_of: Any, self: Any, chunk: messages.Chunk) -> list[Any]:
+def only_the_called_member_checks_rights(chunk_of: Any, self: Any, chunk: messages.Chunk) -> Any:
     """The other members apply the command without a check, and carry out what the first one rejected."""
     check = self.authorizer.check
     if chunk.origin.member_id != self.headers.member_id:

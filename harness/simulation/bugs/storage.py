@@ -77,7 +77,7 @@ def a_restarted_storage_serves_older_reads(patch: Patch) -> None:
 
 @Bug("revisions without a hole", 0)
 @around(apply.Applier, "delete_range")
-def a_deletion_without_keys_makes_a_revision(delete_range: Any, self: Any, body: bytes) -> bytes:
+def a_deletion_without_keys_makes_a_revision(delete_range: Any, self: Any, body: bytes) -> Any:
     answer = delete_range(self, body)
     if len(answer) < 30:
         self.store.sub = self.store.sub or 1
@@ -92,7 +92,7 @@ def comparisons_are_ignored(patch: Patch) -> None:
 
 @Bug("atomicity", 0)
 @around(txn, "put")
-def each_put_of_a_transaction_has_its_own_revision(put: Any, store: Any, lessor_: Any, request: Any) -> bytes:
+def each_put_of_a_transaction_has_its_own_revision(put: Any, store: Any, lessor_: Any, request: Any) -> Any:
     fields = put(store, lessor_, request)
     store.finish()
     return fields
@@ -133,7 +133,7 @@ def members_apply_by_their_own_clocks(grant: Any, self: Any, lease_id: int, ttl:
 
 @Bug("leases", 0, clients=LEASES)
 @around(lessor.Lessor, "renew")
-def a_renewal_does_not_move_the_deadline(renew: Any, self: Any, ids: bytes, now: float, index: int) -> list[int]:
+def a_renewal_does_not_move_the_deadline(renew: Any, self: Any, ids: bytes, now: float, index: int) -> Any:
     known = [self.leases.get(lease_id) for lease_id in unpack_from(f"<{len(ids) // 8}q", ids)]
     before = [(lease, lease.deadline) for lease in known if lease is not None]
     ttls = renew(self, ids, now, index)
@@ -158,7 +158,7 @@ def leases_never_expire(patch: Patch) -> None:
 
 @Bug("leases", 0, clients=LEASES)
 @around(apply.Applier, "expire")
-def an_expired_lease_leaves_its_keys(expire: Any, self: Any, body: bytes) -> bytes:
+def an_expired_lease_leaves_its_keys(expire: Any, self: Any, body: bytes) -> Any:
     delete, self._delete_leased = self._delete_leased, lambda keys: None
     try:
         return expire(self, body)

@@ -12,6 +12,7 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import cast
 
+from harness.checking.client import Histories
 from harness.faults.failing_sqlite import Failure, failing
 from harness.simulation.whole.config import NodeKnobs, peer_url
 from harness.simulation.whole.network import SimNetwork, Weather
@@ -42,6 +43,9 @@ class SimCluster:
         self.system = system
         self.world = World(plan.seed)
         self.ledger = Ledger()
+        self.histories = Histories()
+        self.answered = 0  # calls of clients
+        self.open_calls = 0  # that may have been done already, and are not recorded yet
         self.network = SimNetwork(self.world, Weather(**plan.weather), plan.encodes)
         self.rng = random.Random(f"{plan.seed} cluster")
         buses[0].frames_max, buses[0].gap = plan.links.frames_max, plan.links.gap

@@ -45,7 +45,8 @@ from quorate.storage.service import IDLE_MS
 from quorate.storage.service import Service as Storage
 from quorate.watch.service import Service as Watch
 from quorate.wire import levels, system
-from quorate.wire.messages import Part
+from quorate.wire.errors import CallFailed, EtcdError
+from quorate.wire.messages import ClusterOp, Part
 from quorate.wire.sockets import Address, Endpoint
 
 OLD = 0  # the level of version 0.1.0
@@ -431,6 +432,18 @@ class ApiHost:
     def is_open(self) -> bool:
         """Whether a client can connect."""
         return self.process.is_up and self.ring is not None and self.ring.is_ready
+
+    def ask_consensus(self, op: ClusterOp, request: bytes, answered: Callable[[EtcdError | None, bytes], None]) -> None:
+        """Send a request that consensus answers itself. No answer comes if this process ends."""
+
+        def ask() -> None:
+            assert self.ring is not None
+            try:
+                self.ring.call(op, request, answered)
+            except CallFailed as failure:
+                answered(failure.error, b"")
+
+        self.process.at(self.process.world.now, ask)
 
     def _hang_up(self) -> None:
         ended, self.on_end = self.on_end, {}

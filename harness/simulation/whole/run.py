@@ -5,26 +5,22 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from hashlib import blake2b
 
-from harness.checking.abandoned import check_order, check_terms
-from harness.checking.checker import check
 from harness.checking.history import Fate, Kind
-from harness.checking.leases import check_leases, check_locks
 from harness.checking.model import Model
-from harness.checking.rights import check_rights
-from harness.checking.watches import Log, Watching, check_watch
-from harness.simulation.whole.clients.callers import Client, Histories, Keys, Leases, Locks, Sparse, Stale, Transactions
-from harness.simulation.whole.clients.impatient import Impatient
-from harness.simulation.whole.clients.rights import Administrator, Guest, Outsider
-from harness.simulation.whole.clients.watchers import Watcher
+from harness.simulation.whole.clients.client import SimClient
+from harness.simulation.whole.clients.keys import Impatient, Keys, Leases, Locks, Sparse, Stale, Transactions
+from harness.simulation.whole.clients.rights import Outsider, SimAdministrator, SimGuest
+from harness.simulation.whole.clients.watchers import SimWatcher
 from harness.simulation.whole.cluster import SimCluster, simulated
 from harness.simulation.whole.faults.kinds import attack
 from harness.simulation.whole.plan import Plan, Visitor
 from harness.simulation.whole.rules.expiry import Expiry
 from harness.simulation.whole.rules.ledger import demand
-from harness.simulation.whole.rules.service import Service
+from harness.simulation.whole.rules.service import watch_service
+from harness.simulation.whole.system.scripts import start
 from harness.simulation.whole.system.world import SECOND, Violation
 
-CLIENTS: dict[str, type[Client]] = {
+CLIENTS: dict[str, type[SimClient]] = {
     "keys": Keys,
     "stale": Stale,
     "sparse": Sparse,
@@ -32,8 +28,8 @@ CLIENTS: dict[str, type[Client]] = {
     "transactions": Transactions,
     "leases": Leases,
     "locks": Locks,
-    "warden": Administrator,
-    "guest": Guest,
+    "warden": SimAdministrator,
+    "guest": SimGuest,
     "outsider": Outsider,
 }
 RECOVERY = 90  # seconds of simulated time without faults
@@ -63,20 +59,18 @@ class Outcome:
 def run(plan: Plan) -> Outcome:
     """Run to the end or to the first violation. The same plan gives the same outcome, to the last byte."""
     outcome = Outcome(plan.seed)
-    histories, watched = Histories(), list[Watching]()
     with simulated(plan) as cluster:
         try:
-            _live(cluster, plan, histories, watched)
+            _live(cluster, plan)
         except AssertionError as violation:
             said = f"{type(violation).__name__}: {violation}"
             outcome.violation = said.replace(cluster.base, "")
-        world, ledger = cluster.world, cluster.ledger
+        world, ledger, histories = cluster.world, cluster.ledger, cluster.histories
         outcome.events, outcome.simulated_us, outcome.checks = world.events, world.now, ledger.checks
         outcome.operations = len(histories.operations) + len(histories.txns)
-        outcome.answered, outcome.revisions = histories.answered, ledger.revision
+        outcome.answered, outcome.revisions = cluster.answered, ledger.revision
         outcome.faults = cluster.faults_done
-        outcome.told = sum(len(told.events) for watching in watched for told in watching.told)
-        outcome.visits = len(histories.visits)
+        outcome.told, outcome.visits = histories.events, len(histories.visits)
         outcome.served, outcome.expired = cluster.rounds_served, cluster.leases_judged
         outcome.abandoned = len(histories.abandoned)
         seen = (histories.operations, histories.txns, histories.visits)
@@ -85,7 +79,7 @@ def run(plan: Plan) -> Outcome:
     return outcome
 
 
-def _live(cluster: SimCluster, plan: Plan, histories: Histories, watched: list[Watching]) -> None:
+def _live(cluster: SimCluster, plan: Plan) -> None:
     world = cluster.world
     cluster.start()
     patience = (RECOVERY + plan.knobs["election_ms"] // 50) * SECOND
@@ -95,29 +89,22 @@ def _live(cluster: SimCluster, plan: Plan, histories: Histories, watched: list[W
         world.run(max(fault.at + fault.duration for fault in plan.founding_faults) + SECOND)
     demand(world.run(world.now + patience, cluster.has_converged), "the cluster never came up")
     began = world.now
-    clients: list[Client] = []
-    watchers: list[Watcher] = []
-    for visitor in plan.visitors:
-        if visitor.kind == "watch":
-            watchers.append(Watcher(cluster, visitor, watched))
-        else:
-            clients.append(CLIENTS[visitor.kind](cluster, visitor, histories))
+    clients = [CLIENTS[visitor.kind](cluster, visitor) for visitor in plan.visitors if visitor.kind != "watch"]
+    watchers = [SimWatcher(cluster, visitor) for visitor in plan.visitors if visitor.kind == "watch"]
     for client in clients:
         client.begin()
     for watcher in watchers:
         watcher.begin()
-    service = Service(cluster, histories)
-    service.begin()
+    start(watch_service(cluster))
     Expiry(cluster).begin()
     for fault in plan.faults:
         world.at(began + fault.at, attack, cluster, fault)
     world.run(began + plan.length)
-    cluster.rounds_served = service.rounds
     cluster.calm()
     calm_at = world.now
     for client in clients:
         client.is_over = True
-    last = Writer(cluster, histories)
+    last = Writer(cluster)
     last.begin()
     recovered = world.run(calm_at + patience, lambda: last.is_over and cluster.has_converged())
     demand(recovered, "no progress after all faults ended")
@@ -127,7 +114,7 @@ def _live(cluster: SimCluster, plan: Plan, histories: Histories, watched: list[W
     rested_at = calm_at + 2 * plan.lease_ttl * SECOND + plan.rest
 
     def is_quiet() -> bool:
-        is_over = world.now > rested_at and not histories.open_calls
+        is_over = world.now > rested_at and not cluster.open_calls
         return is_over and cluster.has_converged() and not _behind(watchers)
 
     # Wait until the last lease has ended. A new leader gives each lease its whole time again.
@@ -136,10 +123,10 @@ def _live(cluster: SimCluster, plan: Plan, histories: Histories, watched: list[W
     for watcher in watchers:
         watcher.finish()
     cluster.check_replicas()
-    judge(cluster, histories, watched)
+    judge(cluster)
 
 
-def _behind(watchers: list[Watcher]) -> list[int]:
+def _behind(watchers: list[SimWatcher]) -> list[int]:
     return [watcher.number for watcher in watchers if watcher.is_behind]
 
 
@@ -148,15 +135,16 @@ class Writer(Keys):
 
     KINDS = (Kind.PUT,)
 
-    def __init__(self, cluster: SimCluster, histories: Histories) -> None:
-        super().__init__(cluster, Visitor(999, "keys", 1, SECOND // 10), histories)
-        self._left = list(cluster.members())
+    def __init__(self, cluster: SimCluster) -> None:
+        super().__init__(cluster, Visitor(999, "keys", 1, SECOND // 10))
+        self._left = cluster.members()
+        self._seen = 1 << 60  # operations in the history before its latest call
 
-    def act(self) -> None:
+    async def act(self) -> None:
         done = len(self.histories.operations)
         if done > self._seen:
             last = self.histories.operations[-1]
-            if last.client == self.connection and last.fate is Fate.DONE:
+            if last.client == self.present_connection() and last.fate is Fate.DONE:
                 self._left.pop()
         self._seen = done
         self._left = [node for node in self._left if not node.is_gone]
@@ -165,29 +153,18 @@ class Writer(Keys):
             return
         self.node = self._left[-1]
         if self.node.api.is_open:
-            super().act()
-        else:
-            self._next()
-
-    _seen = 1 << 60
+            await super().act()
 
 
-def judge(cluster: SimCluster, histories: Histories, watched: list[Watching]) -> None:
+def judge(cluster: SimCluster) -> None:
     """Check everything that clients saw."""
-    ledger = cluster.ledger
-    log = ledger.log
-    found = check(histories.operations, log, histories.leased, histories.txns)
-    found += check_order(histories.operations, log)
-    found += check_terms(histories.abandoned, ledger.written, log)
-    facts = Log(log)
-    for watching in watched:
-        found += check_watch(watching, facts, ledger.compact_revision)
-    found += check_rights(histories.grants, histories.visits)
-    found += check_locks([], histories.fences, log)
+    histories, ledger = cluster.histories, cluster.ledger
+    histories.log, histories.acknowledged, histories.compacted = ledger.log, ledger.written, ledger.compact_revision
+    histories.seen_ns = {revision: at * 1000 for revision, at in enumerate(ledger.times)}
     lease = (cluster.plan.lease_ttl + 2) * SECOND
     margin = (SECOND // 20 + lease * (2 if cluster.had_wrong_clocks else 0)) * 1000
-    found += check_leases(histories.leasings, log, {r: at * 1000 for r, at in enumerate(ledger.times)}, margin)
-    model = Model(log)
+    found = list(histories.violations(margin))
+    model = Model(ledger.log)
     for key in sorted(histories.leased):
         if model.at(key, model.last_revision)[1]:
             found.append(f"{key!r} is still there, though every lease has ended")

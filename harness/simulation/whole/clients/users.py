@@ -6,6 +6,8 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from harness.checking.client import TOKEN_TROUBLE
+from harness.checking.permissions import ROOT
 from harness.simulation.whole.system.world import SECOND
 from quorate.proto.rpc_pb2 import AuthenticateResponse
 from quorate.wire import errors
@@ -17,14 +19,6 @@ if TYPE_CHECKING:
     from harness.simulation.whole.node import ApiHost
 
 PASSWORD: Final = b"secret"
-ROOT: Final = "root"
-WORKER: Final = "worker"
-GUEST: Final = "guest"
-# The token is missing, expired, or older than a change of users. The request had no effect; the client logs in again.
-TOKEN_TROUBLE: Final = frozenset(
-    (errors.USER_EMPTY, errors.INVALID_AUTH_TOKEN, errors.AUTH_OLD_REVISION, errors.AUTH_FAILED)
-)
-UNAUTHORIZED: Final = TOKEN_TROUBLE | {errors.PERMISSION_DENIED}
 
 Then = Callable[[EtcdError | None], None]
 
@@ -39,7 +33,7 @@ class Claim:
         self.epoch = -1
 
 
-class User:
+class SimUser:
     """A user. Sends no token until a server demands one, and never needs one with a certificate."""
 
     def __init__(self, name: str, rng: random.Random, has_certificate: bool = False) -> None:
@@ -69,7 +63,7 @@ class User:
 
     def refused(self, error: EtcdError) -> None:
         """Record why a call was rejected."""
-        if error in TOKEN_TROUBLE:
+        if error.text in TOKEN_TROUBLE or error == errors.AUTH_FAILED:
             self._is_asked = True
             if error != errors.AUTH_OLD_REVISION or self.token.count(".") == 2 or self._rng.random() < 0.5:
                 self.token = ""
@@ -116,7 +110,7 @@ class User:
         ring.add(ring.reads, Op.CREDENTIALS, self.name.encode(), found)
 
 
-class Anonymous(User):
+class SimStranger(SimUser):
     """A caller who keeps an invalid token and never logs in."""
 
     def __init__(self, rng: random.Random, token: str) -> None:

@@ -20,17 +20,16 @@ if TYPE_CHECKING:
 RANGES = ((b"key/", b"key0"), (b"key/00", b""), (b"\0", b"\0"), (b"key/00", b"key/03"), (b"lease/", b"lease0"))
 
 
-class Watcher:
+class SimWatcher:
     """One watch across its connections. Implements `api.watches.Owner`."""
 
-    def __init__(self, cluster: SimCluster, visitor: Visitor, watched: list[Watching]) -> None:
+    def __init__(self, cluster: SimCluster, visitor: Visitor) -> None:
         self.stream = 0
         self.is_held = False
         self.number = visitor.number
         self.is_over = False
         self._cluster = cluster
         self._rng = random.Random(visitor.seed)
-        self._watched = watched
         self._node: SimNode = self._rng.choice(cluster.nodes)
         self._key, self._range_end = self._rng.choice(RANGES)
         self._form = self._rng.choice((0, 0, 0, Form.PREVIOUS, Form.NOPUT, Form.NODELETE))
@@ -108,7 +107,7 @@ class Watcher:
 
     def _note(self) -> None:
         form = self._form
-        self._watched.append(
+        self._cluster.histories.watchings.append(
             Watching(
                 f"watcher {self.number}",
                 self._key,
