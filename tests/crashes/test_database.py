@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.simulation.whole.system.disk import SECTOR
 from quorate.storage.db import snapshot
 from quorate.storage.mvcc.hashkv import hash_kv
 from quorate.wire.messages import MAIN_SHIFT
-from tests.crashes.disk import SECTOR_BYTES
 from tests.crashes.settings import IMAGES, SEED, scratch
 from tests.storage.member import Member
 
@@ -109,7 +109,7 @@ class RecordedMember:
             case 1:
                 cut = wal[: rng.randint(safe, len(wal))]
             case 2:
-                cut = mixed(rng, before[1], wal, SECTOR_BYTES)
+                cut = mixed(rng, before[1], wal, SECTOR)
             case _:
                 cut = mixed(rng, before[1], wal, PAGE_BYTES)
         return database, wal[:safe] + cut[safe:]
@@ -117,7 +117,7 @@ class RecordedMember:
     def cut_checkpoint(self, before: Files, after: Files) -> Files:
         """Some pages or sectors of the file with the whole WAL, or the whole file with any part of the WAL."""
         rng = self.rng
-        unit = rng.choice((SECTOR_BYTES, PAGE_BYTES))
+        unit = rng.choice((SECTOR, PAGE_BYTES))
         return mixed(rng, before[0], after[0], unit), before[1]
 
     def check(self, files: Files) -> None:

@@ -19,7 +19,7 @@ from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap
 from quorate.node.settings.config import Config
-from tests.crashes.disk import ERRORS, MODES, Disk, lay_out, recording
+from tests.crashes.disk import ERRORS, MODES, RecordedDisk, lay_out, recording
 from tests.crashes.settings import IMAGES, SEED, scratch
 
 SEGMENT_BYTES = 16 * 1024
@@ -65,7 +65,7 @@ class RecordedLog:
         self.candidates: list[Model] | None = None  # one of these is on the disk; None if there is no log yet
         self.model = Model()
         self.committed = 0  # entries up to here are never replaced
-        self.disk: Disk
+        self.disk: RecordedDisk
 
     # Operations
 
@@ -73,7 +73,7 @@ class RecordedLog:
         """Run some steps. Ends early if the disk fails."""
         with recording(self.directory) as disk:
             self.disk = disk
-            disk.failing = failing
+            disk.errors = failing
             disk.on_operation = lambda _kind: self.look()
             log: Wal | None = None
             try:
@@ -144,7 +144,7 @@ class RecordedLog:
             if self.images < self.images_max:
                 self.images += 1
                 mode = self.rng.choice(MODES)
-                image = self.disk.image(self.rng, mode)
+                image = self.disk.after_cut(self.rng, mode)
                 self.check(image, f"seed {self.seed}, operation {self.disk.operations}, {mode}")
 
     def check(self, image: dict[str, bytes], where: str) -> None:
@@ -195,10 +195,10 @@ def test_a_durably_replaced_file_is_old_or_new_after_a_cut(tmp_path: Path) -> No
     found: set[bytes] = set()
     with recording(tmp_path) as disk:
         segments.write_durably(tmp_path / "file", b"old")
-        disk.on_operation = lambda _kind: found.update(disk.image(rng, mode)["file"] for mode in MODES)
+        disk.on_operation = lambda _kind: found.update(disk.after_cut(rng, mode)["file"] for mode in MODES)
         segments.write_durably(tmp_path / "file", b"new" * 1000)
         assert found == {b"old", b"new" * 1000}
-        assert disk.image(rng, "lost") == {"file": b"new" * 1000}
+        assert disk.after_cut(rng, "lost") == {"file": b"new" * 1000}
 
 
 def test_a_power_cut_at_any_operation_loses_no_entry() -> None:
@@ -221,17 +221,17 @@ def test_entries_are_written_again_after_a_failed_sync() -> None:
     with scratch() as directory, recording(directory) as disk:
         log = Wal.create(directory, 7, 9, SEGMENT_BYTES)
         log.append(entries[:1], HardState(1, 9, 0))
-        disk.failing = {disk.operations + 2: errno.EIO}
+        disk.errors = {disk.operations + 2: errno.EIO}
         with pytest.raises(OSError, match="Input/output"):
             log.append(entries[1:], HardState(1, 9, 0))
         log.abandon()
-        for inode in disk.now().values():
-            inode.pending.clear()
+        for file in disk.files.values():
+            file.unsynced.clear()
         log = Wal.recover(directory, SEGMENT_BYTES)
         assert log.last_index == 2
         log.append([], HardState(2, 9, 0))
         log.abandon()
-        lay_out(disk.image(random.Random(1), "lost"), directory / "image")
+        lay_out(disk.after_cut(random.Random(1), "lost"), directory / "image")
         log = Wal.recover(directory / "image", SEGMENT_BYTES, fsync=False)
         assert entries == log.entries(1, 3, 1 << 20)
         log.abandon()

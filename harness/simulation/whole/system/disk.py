@@ -31,7 +31,7 @@ class File:
         self._is_truncated = False  # since the last sync
 
     def write(self, offset: int, data: bytes) -> None:
-        _put(self.data, offset, data)
+        put(self.data, offset, data)
         self.unsynced.append((offset, data))
 
     def truncate(self) -> None:
@@ -45,7 +45,7 @@ class File:
             self._is_truncated = False
         else:
             for offset, data in self.unsynced:
-                _put(self.durable, offset, data)
+                put(self.durable, offset, data)
         self.unsynced = []
 
     def fail(self, rng: random.Random) -> None:
@@ -62,19 +62,25 @@ class File:
         kept = self.durable
         keep = rng.choice((0.0, 0.5, 0.9, 1.0))
         for offset, data in self.unsynced:
-            start = 0
-            while start < len(data):
-                end = start + SECTOR - (offset + start) % SECTOR
+            for sector in sectors(offset, data):
                 if rng.random() < keep:
-                    _put(kept, offset + start, data[start:end])
-                start = end
+                    put(kept, *sector)
         self.data = bytearray(kept)
         self.durable = kept
         self.unsynced = []
         self._is_truncated = False
 
 
-def _put(content: bytearray, offset: int, data: bytes) -> None:
+def sectors(offset: int, data: bytes) -> Iterator[tuple[int, bytes]]:
+    """The parts of a write that reach the disk independently, each with its offset."""
+    start = 0
+    while start < len(data):
+        end = start + SECTOR - (offset + start) % SECTOR
+        yield offset + start, data[start:end]
+        start = end
+
+
+def put(content: bytearray, offset: int, data: bytes) -> None:
     end = offset + len(data)
     if len(content) < end:
         content.extend(bytes(end - len(content)))
@@ -110,12 +116,12 @@ class Disk:
         self.moves.append((name, to, file))
 
     def sync_names(self) -> None:
-        self._replay(len(self.moves))
+        self.durable_files = self.names_after(len(self.moves))
         self.moves.clear()
 
     def lose_power(self) -> None:
         """Lose any part of the data that was not synced."""
-        self._replay(self.rng.randint(0, len(self.moves)))
+        self.durable_files = self.names_after(self.rng.randint(0, len(self.moves)))
         self.moves.clear()
         self.files = dict(self.durable_files)
         for file in self.files.values():
@@ -134,11 +140,14 @@ class Disk:
             file.data, file.durable = bytearray(data), bytearray(data)
         self.durable_files = dict(self.files)
 
-    def _replay(self, count: int) -> None:
+    def names_after(self, count: int) -> dict[str, File]:
+        """The durable names if so many of the other changes of names survive."""
+        names = dict(self.durable_files)
         for gone, made, file in self.moves[:count]:
-            self.durable_files.pop(gone, None)
+            names.pop(gone, None)
             if made is not None and file is not None:
-                self.durable_files[made] = file
+                names[made] = file
+        return names
 
 
 class SimPath(PurePosixPath):
