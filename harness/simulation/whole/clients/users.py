@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from harness.checking.client import TOKEN_TROUBLE
 from harness.checking.permissions import ROOT
+from harness.simulation.whole.node import ApiHost
 from harness.simulation.whole.system.world import SECOND
 from quorate.proto.rpc_pb2 import AuthenticateResponse
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import Caller, Credentials, TokenGrant
 from quorate.wire.messages import Op
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.node import ApiHost
 
 PASSWORD: Final = b"secret"
 

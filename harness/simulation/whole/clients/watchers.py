@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING
 
 from harness.checking.watches import Event, Told, Watching
+from harness.simulation.whole.cluster import SimCluster
+from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.plan import Visitor
 from harness.simulation.whole.system.world import MS, SECOND
 from quorate.api.calls.watches import Census, Interest, Response
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.watching import Form
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.cluster import SimCluster
-    from harness.simulation.whole.node import SimNode
-    from harness.simulation.whole.plan import Visitor
 
 RANGES = ((b"key/", b"key0"), (b"key/00", b""), (b"\0", b"\0"), (b"key/00", b"key/03"), (b"lease/", b"lease0"))
 

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Coroutine
+from typing import Any
 
+from harness.simulation.whole.cluster import SimCluster
+from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.plan import Fault
+from harness.simulation.whole.system.scripts import start
 from harness.simulation.whole.system.world import Process
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.cluster import SimCluster
-    from harness.simulation.whole.node import SimNode
-    from harness.simulation.whole.plan import Fault
 
 
 class Attack:
@@ -27,6 +26,16 @@ class Attack:
     def later(self, undo: Callable[[], None]) -> None:
         """Call `undo` when the fault ends, unless all faults have ended before."""
         self.world.after(self.duration, lambda: None if self.cluster.world_calm else undo())
+
+    def change(self, owner: object, name: str, value: object, usual: object) -> None:
+        """Give an attribute another value until the fault ends."""
+        assert hasattr(owner, name)
+        setattr(owner, name, value)
+        self.later(lambda: setattr(owner, name, usual))
+
+    def follow(self, script: Coroutine[Any, Any, None]) -> None:
+        """Run the steps of the fault, unless all faults end before."""
+        start(script, lambda: self.cluster.world_calm)
 
     def some_nodes(self) -> list[SimNode]:
         """A group of at least one and at most half of the members."""

@@ -2,68 +2,44 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import random
+from pathlib import Path
 
 from harness.simulation.whole.faults.attack import Attack
-from harness.simulation.whole.faults.bit_flips import flip_a_bit
+from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.system.world import MS, SECOND
 
-if TYPE_CHECKING:
-    pass
+HISTORY_KEPT = 64  # a bit may also flip this far behind the last byte that is not zero
 
 
 def slow_disk(attack: Attack) -> None:
-    disk = attack.node.disk
-    disk.sync_delay = attack.rng.choice(((1 * MS, 20 * MS), (50 * MS, 200 * MS), (1, 1000 * MS)))
-
-    def undo() -> None:
-        disk.sync_delay = (1, 200)
-
-    attack.later(undo)
+    delay = attack.rng.choice(((1 * MS, 20 * MS), (50 * MS, 200 * MS), (1, 1000 * MS)))
+    attack.change(attack.node.disk, "sync_delay", delay, usual=(1, 200))
 
 
 def failing_fsync(attack: Attack) -> None:
-    disk = attack.node.disk
     attack.cluster.may_fail = True
-    disk.failing = attack.rng.choice((0.05, 0.5))
-
-    def undo() -> None:
-        disk.failing = 0.0
-
-    attack.later(undo)
+    attack.change(attack.node.disk, "failing", attack.rng.choice((0.05, 0.5)), usual=0.0)
 
 
 def full_log_disk(attack: Attack) -> None:
-    disk = attack.node.disk
     attack.cluster.may_fail = True
-    disk.is_full = True
+    attack.change(attack.node.disk, "is_full", True, usual=False)
 
-    def undo() -> None:
-        disk.is_full = False
 
-    attack.later(undo)
+def lying_reads(attack: Attack) -> None:
+    attack.cluster.may_fail = True
+    attack.change(attack.node.disk, "lying", 0.05, usual=0.0)
 
 
 def full_database(attack: Attack) -> None:
-    storage = attack.node.storage
-    storage.is_full = True
-
-    def undo() -> None:
-        storage.is_full = False
-
-    attack.later(undo)
+    attack.change(attack.node.storage, "is_full", True, usual=False)
 
 
 def failing_database(attack: Attack) -> None:
-    storage = attack.node.storage
     attack.cluster.may_fail = True
-    storage.failing = attack.rng.choice((0.02, 0.3, 1.0))
-    storage.failing_calls = attack.rng.choice((("sync",), ("write",), ("write", "truncate", "sync")))
-
-    def undo() -> None:
-        storage.failing = 0.0
-
-    attack.later(undo)
+    attack.change(attack.node.storage, "failing", attack.rng.choice((0.02, 0.3, 1.0)), usual=0.0)
+    attack.node.storage.failing_calls = attack.rng.choice((("sync",), ("write",), ("write", "truncate", "sync")))
 
 
 def flipped_bit(attack: Attack) -> None:
@@ -75,7 +51,7 @@ def flipped_bit(attack: Attack) -> None:
         return
     cluster.is_changing = cluster.may_corrupt = node.is_corrupted = True
     node.crash(False, attack.duration)
-    if place := flip_a_bit(node, attack.rng):
+    if place := _flip_a_bit(node, attack.rng):
         cluster.count(f"turned bit of the {place}")
 
     def await_healing() -> None:
@@ -87,12 +63,33 @@ def flipped_bit(attack: Attack) -> None:
     attack.world.after(attack.duration + SECOND, await_healing)
 
 
-def lying_reads(attack: Attack) -> None:
-    disk = attack.node.disk
-    attack.cluster.may_fail = True
-    disk.lying = 0.05
+def _flip_a_bit(node: SimNode, rng: random.Random) -> str:
+    """Flip one bit of a member that is down: in the log, in both copies of the membership, or in the database. Returns
+    the place, or an empty string if there is nothing to damage.
+    """
+    place = rng.choice(("log", "log", "membership", "database"))
+    if place == "database":
+        path = Path(node.config.database_path)
+        if not path.exists():
+            return ""
+        data = bytearray(path.read_bytes())
+        _turn(data, rng)
+        path.write_bytes(data)
+        return place
+    directory = str(node.config.wal_path)
+    names = [name for name in sorted(node.disk.files) if name.rpartition("/")[0] == directory]
+    copies = [name for name in names if name.rpartition("/")[2] in ("meta.a", "meta.b")]
+    segments = [name for name in names if name not in copies and any(node.disk.files[name].data)]
+    for name in copies if place == "membership" else segments and [rng.choice(segments)]:
+        file = node.disk.files[name]
+        _turn(file.data, rng)
+        file.durable = bytearray(file.data)
+        file.unsynced = []
+    return place
 
-    def undo() -> None:
-        disk.lying = 0.0
 
-    attack.later(undo)
+def _turn(data: bytearray, rng: random.Random) -> None:
+    """Flip one bit in the part that is not blank."""
+    written = len(data.rstrip(b"\0"))
+    if written:
+        data[rng.randrange(min(len(data), written + HISTORY_KEPT))] ^= 1 << rng.randrange(8)

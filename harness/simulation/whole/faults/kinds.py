@@ -3,63 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from harness.simulation.whole.cluster import SimCluster
+from harness.simulation.whole.faults import disks, last_copy, links, lost_past, machines, members, operators, versions
 from harness.simulation.whole.faults.attack import Attack
-from harness.simulation.whole.faults.disks import (
-    failing_database,
-    failing_fsync,
-    flipped_bit,
-    full_database,
-    full_log_disk,
-    lying_reads,
-    slow_disk,
-)
-from harness.simulation.whole.faults.last_copy import leave_last_copy
-from harness.simulation.whole.faults.links import (
-    bridge_partition,
-    clog,
-    ring_partition,
-    slow_links_inside,
-    swizzle,
-    weather,
-)
-from harness.simulation.whole.faults.lost_past import forget
-from harness.simulation.whole.faults.machines import (
-    PARTS,
-    clock_drift,
-    clock_jump,
-    die_at_a_step,
-    kill,
-    power_loss_at_a_step,
-    power_loss_of_all,
-    stop_a_process,
-    stop_node,
-    stop_storage_of_the_leader,
-)
-from harness.simulation.whole.faults.members import add_learner, replace_a_member
-from harness.simulation.whole.faults.operators import (
-    campaign,
-    compaction,
-    defragmentation,
-    leader_transfer,
-    orderly_restart,
-    read_around_a_stop,
-    rolling_upgrade,
-    slow_requests,
-)
-from harness.simulation.whole.faults.versions import another_version, new_feature
+from harness.simulation.whole.plan import Fault
 from harness.simulation.whole.system.world import MS, SECOND
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.cluster import SimCluster
-    from harness.simulation.whole.plan import Fault
-
 
 DOWN: Final = SECOND // 10  # before a bad start
 AT_A_START: Final = (
-    *(f"kill {part}" for part in PARTS), "stop a process", "stop a node", "power loss of a node", "isolate a node",
-    "failing fsync", "full log disk", "full database", "slow disk",
+    *(f"kill {part}" for part in machines.PARTS), "stop a process", "stop a node", "power loss of a node",
+    "isolate a node", "failing fsync", "full log disk", "full database", "slow disk",
 )  # fmt: skip
 NO_CAUSE_FOR_AN_ELECTION: Final = ("slow requests", "compaction", "defragmentation")
 
@@ -80,52 +35,52 @@ def bad_start(attack: Attack) -> None:
 
 
 ATTACKS: Final[dict[str, Callable[[Attack], None]]] = {
-    **{f"kill {part}": kill(part) for part in PARTS},
-    "die at a step": die_at_a_step,
-    "stop a process": stop_a_process,
-    "stop a node": lambda attack: stop_node(attack, attack.node),
-    "stop the leader": lambda attack: stop_node(attack, attack.leader()),
-    "stop the leader's storage": stop_storage_of_the_leader,
+    **{f"kill {part}": machines.kill(part) for part in machines.PARTS},
+    "die at a step": machines.die_at_a_step,
+    "stop a process": machines.stop_a_process,
+    "stop a node": lambda attack: machines.stop_node(attack, attack.node),
+    "stop the leader": lambda attack: machines.stop_node(attack, attack.leader()),
+    "stop the leader's storage": machines.stop_storage_of_the_leader,
     "crash a node": lambda attack: attack.node.crash(False, attack.duration),
     "power loss of a node": lambda attack: attack.node.crash(True, attack.duration),
-    "power loss at a step": power_loss_at_a_step,
-    "power loss of all": power_loss_of_all,
-    "clock drift": clock_drift,
-    "clock jump": clock_jump,
+    "power loss at a step": machines.power_loss_at_a_step,
+    "power loss of all": machines.power_loss_of_all,
+    "clock drift": machines.clock_drift,
+    "clock jump": machines.clock_jump,
     "partition": lambda attack: attack.split(attack.some_nodes()),
     "one-way partition": lambda attack: attack.split(attack.some_nodes(), one_way=True),
-    "ring partition": ring_partition,
-    "bridge partition": bridge_partition,
+    "ring partition": links.ring_partition,
+    "bridge partition": links.bridge_partition,
     "isolate the leader": lambda attack: attack.split([attack.leader()]),
     "isolate a node": lambda attack: attack.split([attack.node]),
-    "clogged links": lambda attack: clog(attack, attack.some_nodes(), attack.world.now + attack.duration),
-    "swizzle": swizzle,
-    "loss": weather(loss=0.3),
-    "delay": weather(delay_max=200 * MS),
-    "duplication": weather(duplication=0.3),
-    "reordering": weather(reordering=0.3),
-    "slow disk": slow_disk,
-    "failing fsync": failing_fsync,
-    "full log disk": full_log_disk,
-    "full database": full_database,
-    "failing database": failing_database,
-    "lying reads": lying_reads,
-    "turned bit": flipped_bit,
-    "lost past": forget,
-    "last copy": leave_last_copy,
-    "slow links inside": slow_links_inside,
-    "compaction": compaction,
-    "defragmentation": defragmentation,
-    "leader transfer": leader_transfer,
-    "campaign": campaign,
-    "orderly restart": orderly_restart,
-    "rolling upgrade": rolling_upgrade,
-    "another version": another_version,
-    "new feature": new_feature,
-    "replace a member": replace_a_member,
-    "learner": add_learner,
-    "read around a stop": read_around_a_stop,
-    "slow requests": slow_requests,
+    "clogged links": lambda attack: links.clog(attack, attack.some_nodes(), attack.world.now + attack.duration),
+    "swizzle": links.swizzle,
+    "loss": links.weather(loss=0.3),
+    "delay": links.weather(delay_max=200 * MS),
+    "duplication": links.weather(duplication=0.3),
+    "reordering": links.weather(reordering=0.3),
+    "slow disk": disks.slow_disk,
+    "failing fsync": disks.failing_fsync,
+    "full log disk": disks.full_log_disk,
+    "full database": disks.full_database,
+    "failing database": disks.failing_database,
+    "lying reads": disks.lying_reads,
+    "turned bit": disks.flipped_bit,
+    "lost past": lost_past.forget,
+    "last copy": last_copy.leave_last_copy,
+    "slow links inside": links.slow_links_inside,
+    "compaction": operators.compaction,
+    "defragmentation": operators.defragmentation,
+    "leader transfer": operators.leader_transfer,
+    "campaign": operators.campaign,
+    "orderly restart": operators.orderly_restart,
+    "rolling upgrade": operators.rolling_upgrade,
+    "another version": versions.another_version,
+    "new feature": versions.new_feature,
+    "replace a member": members.replace_a_member,
+    "learner": members.add_learner,
+    "read around a stop": operators.read_around_a_stop,
+    "slow requests": operators.slow_requests,
     "bad start": bad_start,
 }
 

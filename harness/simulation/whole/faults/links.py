@@ -5,13 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import combinations
-from typing import TYPE_CHECKING
 
 from harness.simulation.whole.faults.attack import Attack
+from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.system.bus import buses
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.node import SimNode
 
 
 def ring_partition(attack: Attack) -> None:
@@ -63,10 +60,4 @@ def weather(**changes: object) -> Callable[[Attack], None]:
 
 
 def slow_links_inside(attack: Attack) -> None:
-    bus = buses[0]
-    bus.slowness = attack.rng.choice((10, 300))
-
-    def undo() -> None:
-        bus.slowness = 1
-
-    attack.later(undo)
+    attack.change(buses[0], "slowness", attack.rng.choice((10, 300)), usual=1)

@@ -9,14 +9,13 @@ never more than a minority is faulty.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from harness.simulation.whole.faults.attack import Attack
+from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.system.scripts import sleep
 from harness.simulation.whole.system.world import SECOND, Violation
 
-if TYPE_CHECKING:
-    from harness.simulation.whole.faults.attack import Attack
-    from harness.simulation.whole.node import SimNode
-
+POLL = SECOND // 10
 QUIET = 2 * SECOND  # after other faults, until their effects have ended
 PATIENCE = 180 * SECOND  # until the member has all data again: a new id, an image and a vote take time
 LAG_MAX = 20  # entries that may still be on their way to a healthy member
@@ -51,50 +50,34 @@ def forget(attack: Attack) -> None:
     if cluster.is_changing or len(cluster.members()) < 3 or not has_everything(node):
         return
     cluster.is_changing = True
-    past, place = Past(node), attack.rng.choice(PLACES)
-    attack.world.after(attack.duration, _rest, attack, past, place)
+    attack.follow(_go_back(attack, Past(node), attack.rng.choice(PLACES)))
 
 
-def _rest(attack: Attack, past: Past, place: str) -> None:
-    """End all other faults."""
-    if not attack.cluster.world_calm:
-        attack.cluster.rest()
-        attack.world.after(QUIET, _strike, attack, past, place)
+async def _go_back(attack: Attack, past: Past, place: str) -> None:
+    """End all other faults, and restore the old content as soon as all members have all committed entries."""
+    cluster, node = attack.cluster, attack.node
+    await sleep(attack.world, attack.duration)
+    cluster.rest()
+    await sleep(attack.world, QUIET)
+    while not node.is_gone and not cluster.has_converged():
+        await sleep(attack.world, POLL)
+    if not node.is_gone:  # else it was removed in the meantime
+        cluster.count(f"lost past of the {place}")
+        cluster.may_corrupt = node.is_corrupted = True
+        node.switch_off(attack.rng.randint(SECOND // 10, 5 * SECOND))
+        past.put_back(node, place)
+        await recovery(node, place)
+    cluster.is_changing = cluster.is_resting = False
 
 
-def _strike(attack: Attack, past: Past, place: str) -> None:
-    """Restore the old content as soon as all members have all committed entries."""
-    cluster, node, world = attack.cluster, attack.node, attack.world
-    if cluster.world_calm:
-        return
-    if node.is_gone:  # it was removed in the meantime
-        cluster.is_changing = cluster.is_resting = False
-        return
-    if not cluster.has_converged():
-        world.after(SECOND // 10, _strike, attack, past, place)
-        return
-    cluster.count(f"lost past of the {place}")
-    cluster.may_corrupt = node.is_corrupted = True
-    node.switch_off(attack.rng.randint(SECOND // 10, 5 * SECOND))
-    past.put_back(node, place)
-    await_recovery(attack, place)
-
-
-def await_recovery(attack: Attack, place: str) -> None:
-    """Demand that the member gets all data again, and let other faults begin then."""
-    _await(attack, place, attack.world.now + PATIENCE + 20 * attack.node.knobs.election_ms * 1000)
-
-
-def _await(attack: Attack, place: str, until: int) -> None:
-    cluster, node, world = attack.cluster, attack.node, attack.world
-    if cluster.world_calm:
-        return  # the end of the run has the same requirement
-    if node.is_gone or has_everything(node):
-        cluster.is_changing = cluster.is_resting = False
-    elif world.now > until:
-        raise Violation(f"{node.name} lost the past of its {place}, and neither noticed it nor got everything again")
-    else:
-        world.after(SECOND, _await, attack, place, until)
+async def recovery(node: SimNode, place: str) -> None:
+    """Demand that the member gets all data again. The end of a run has the same requirement."""
+    world = node.cluster.world
+    until = world.now + PATIENCE + 20 * node.knobs.election_ms * 1000
+    while not node.is_gone and not has_everything(node):
+        if world.now > until:
+            raise Violation(f"{node.name} lost the past of its {place}, and neither noticed it nor got all data again")
+        await sleep(world, SECOND)
 
 
 def has_everything(node: SimNode) -> bool:

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from harness.simulation.whole.faults.attack import Attack
+from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.system.world import SECOND
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.node import SimNode
-
 
 MINUTE: Final = 60 * SECOND
 PARTS: Final = ("consensus", "storage", "watch", "api")

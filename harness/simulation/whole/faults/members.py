@@ -1,20 +1,28 @@
-"""Changes of the members."""
+"""Changes of the members. Answers may be lost."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+from functools import partial
 
+from google.protobuf.message import Message
+
+from harness.simulation.whole.cluster import SimCluster
 from harness.simulation.whole.config import peer_url
 from harness.simulation.whole.faults.attack import Attack
+from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.system.scripts import Resume, callback, sleep, start
 from harness.simulation.whole.system.world import SECOND
+from quorate.consensus.members.membership import Membership
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
 from quorate.wire.messages import ClusterOp
 
-if TYPE_CHECKING:
-    from harness.simulation.whole.node import SimNode
+POLL = SECOND // 2
+POLLS_MAX = 40
+PROMOTIONS_MAX = 11
+
+Answer = tuple[EtcdError | None, bytes]
 
 
 def replace_a_member(attack: Attack) -> None:
@@ -23,7 +31,7 @@ def replace_a_member(attack: Attack) -> None:
     if len(cluster.members()) < 3 or cluster.is_changing:
         return
     cluster.is_changing = True
-    MemberChange(attack, attack.node, is_learner=False).remove()
+    start(_replace(attack, cluster.next_number()))
 
 
 def add_learner(attack: Attack) -> None:
@@ -31,129 +39,87 @@ def add_learner(attack: Attack) -> None:
     if len(cluster.members()) >= 6 or cluster.is_changing:
         return
     cluster.is_changing = True
-    MemberChange(attack, None, is_learner=True).add()
+    start(_add(attack, cluster.next_number(), None))
 
 
-class MemberChange:
-    """Removes a member and adds one, or only adds a learner. Answers may be lost."""
+async def _replace(attack: Attack, number: int) -> None:
+    leaving = attack.node
+    answer = await _ask(attack, leaving, ClusterOp.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=leaving.member_id))
+    if answer is None or answer[0] is not None:
+        attack.cluster.is_changing = False
+        return
+    attack.world.after(2 * SECOND, leaving.leave)
+    await _add(attack, number, leaving)
 
-    def __init__(self, attack: Attack, leaving: SimNode | None, is_learner: bool) -> None:
-        self.attack = attack
-        self.cluster = attack.cluster
-        self.leaving = leaving
-        self.is_learner = is_learner
-        self.number = attack.cluster.next_number()
-        self.is_finished = False
 
-    def call(self, op: ClusterOp, request: bytes, then: Callable[[EtcdError | None, bytes], None]) -> None:
-        choice = [node for node in self.cluster.members() if node is not self.leaving and node.api.is_open]
-        if not choice:
-            self.finished()
+async def _add(attack: Attack, number: int, leaving: SimNode | None) -> None:
+    """Add the successor of `leaving`, or else a learner. It gets its machine as soon as the membership is known."""
+    cluster, url = attack.cluster, peer_url(number)
+    request = rpc.MemberAddRequest(peerURLs=[url], isLearner=leaving is None)
+    answer = await _ask(attack, leaving, ClusterOp.MEMBER_ADD, request)
+    if answer is None:
+        cluster.is_changing = False
+        return
+    error, body = answer
+    member_id, is_late = (
+        await _find(cluster, url) if error else (rpc.MemberAddResponse.FromString(body).member.ID, False)
+    )
+    while (membership := _membership(cluster)) is None or member_id not in membership.members:
+        if membership is not None and member_id in membership.removed:
             return
-        api = self.attack.rng.choice(choice).api
-        is_done = False
-
-        def done(error: EtcdError | None, body: bytes) -> None:
-            nonlocal is_done
-            if not is_done:
-                is_done = True
-                then(error, body)
-
-        def asked() -> None:
-            if api.ring is None:
-                done(errors.TIMEOUT, b"")
-            else:
-                api.ring.call(op, request, done)
-
-        api.process.at(self.cluster.world.now, asked)
-        self.cluster.world.after(20 * SECOND, done, errors.TIMEOUT, b"")  # the call may have ended with its api process
-
-    def finished(self) -> None:
-        if not self.is_finished:  # else another change may be in progress
-            self.is_finished = True
-            self.cluster.is_changing = False
-
-    def remove(self) -> None:
-        assert self.leaving is not None
-        request = rpc.MemberRemoveRequest(ID=self.leaving.member_id).SerializeToString()
-        self.call(ClusterOp.MEMBER_REMOVE, request, self.removed)
-
-    def removed(self, error: EtcdError | None, _body: bytes) -> None:
-        if error:
-            self.finished()
-            return
-        assert self.leaving is not None
-        self.cluster.world.after(2 * SECOND, self.leaving.leave)
-        self.add()
-
-    def add(self) -> None:
-        request = rpc.MemberAddRequest(peerURLs=[peer_url(self.number)], isLearner=self.is_learner)
-        self.call(ClusterOp.MEMBER_ADD, request.SerializeToString(), self.added)
-
-    def added(self, error: EtcdError | None, body: bytes) -> None:
-        if error is None:
-            self.join(rpc.MemberAddResponse.FromString(body).member.ID)
-        else:
-            self.find(40)
-
-    def find(self, tries: int) -> None:
-        """The answer was lost or was an error. Check for a while whether the member was added."""
-        if self.was_added():
-            return
-        if tries:
-            leader = self.cluster.leader()
-            self.cluster.world.after(SECOND // 2, self.find, tries - (leader is not None))  # it may still be proposed
-        else:
-            self.finished()
-            self.find_late()
-
-    def find_late(self) -> None:
-        """A paused process adds the member when it continues, at any later time."""
-        if not self.was_added():
-            self.cluster.world.after(SECOND, self.find_late)
-
-    def was_added(self) -> bool:
-        """True if the new member exists. It then gets its machine."""
-        leader = self.cluster.leader()
-        driver = leader.consensus.driver if leader is not None else None
-        for member in driver.membership.ordered() if driver is not None else ():
-            if member.peer_urls == (peer_url(self.number),):
-                self.join(member.id)
-                return True
-        return False
-
-    def join(self, member_id: int) -> None:
-        """Start a machine for the new member as soon as the membership is known."""
-        leader = self.cluster.leader()
-        driver = leader.consensus.driver if leader is not None else None
-        if driver is None or member_id not in driver.membership.members:
-            if driver is None or member_id not in driver.membership.removed:
-                self.cluster.world.after(SECOND // 2, self.join, member_id)
-            return
-        urls = {member.peer_urls[0] for member in driver.membership.ordered()}
-        known = {f"n{other}": other for other in range(1, self.cluster.last_number + 1) if peer_url(other) in urls}
-        self.finished()
-        node = self.cluster.add_node(self.number, known, self.attack.node.knobs)
-        self.cluster.world.after(self.attack.rng.randrange(SECOND), node.start)
-        if self.is_learner:
-            promote(self.attack, member_id, 10)
+        await sleep(attack.world, POLL)
+    if not is_late:  # else another change may be in progress
+        cluster.is_changing = False
+    urls = {member.peer_urls[0] for member in membership.ordered()}
+    known = {f"n{other}": other for other in range(1, cluster.last_number + 1) if peer_url(other) in urls}
+    node = cluster.add_node(number, known, attack.node.knobs)
+    attack.world.after(attack.rng.randrange(SECOND), node.start)
+    if leaving is None:
+        await _promote(attack, member_id)
 
 
-def promote(attack: Attack, member_id: int, tries: int) -> None:
+async def _ask(attack: Attack, leaving: SimNode | None, op: ClusterOp, request: Message) -> Answer | None:
+    """Ask a member that stays. None if no such member can be reached."""
+    apis = [node.api for node in attack.cluster.members() if node is not leaving and node.api.is_open]
+
+    def send(answered: Resume) -> None:
+        attack.rng.choice(apis).ask_consensus(op, request.SerializeToString(), answered)
+        attack.world.after(20 * SECOND, answered, errors.TIMEOUT, b"")  # the call may have ended with its api process
+
+    return await callback(send) if apis else None
+
+
+async def _find(cluster: SimCluster, url: str) -> tuple[int, bool]:
+    """Wait for a member that was added without an answer. Returns its id, and whether other changes may begin.
+
+    A paused process adds the member when it continues, at any later time.
+    """
+    polls, is_late = POLLS_MAX, False
+    while True:
+        membership = _membership(cluster)
+        for member in membership.ordered() if membership is not None else ():
+            if member.peer_urls == (url,):
+                return member.id, is_late
+        if polls:
+            polls -= membership is not None  # without a leader, it may still be proposed
+        elif not is_late:
+            is_late, cluster.is_changing = True, False
+        await sleep(cluster.world, SECOND if is_late else POLL)
+
+
+def _membership(cluster: SimCluster) -> Membership | None:
+    """The members as the leader knows them."""
+    leader = cluster.leader()
+    return leader.consensus.driver.membership if leader is not None and leader.consensus.driver is not None else None
+
+
+async def _promote(attack: Attack, member_id: int) -> None:
     """Promote the learner as soon as it has caught up."""
-
-    def promoted(error: EtcdError | None, _body: bytes) -> None:
-        if error and tries:
-            attack.world.after(SECOND // 2, promote, attack, member_id, tries - 1)
-
-    leader = attack.leader()
     request = rpc.MemberPromoteRequest(ID=member_id).SerializeToString()
-
-    def asked() -> None:
-        if leader.api.ring is not None:
-            leader.api.ring.call(ClusterOp.MEMBER_PROMOTE, request, promoted)
-
-    if leader.api.is_open:
-        leader.api.process.at(attack.world.now, asked)
-    elif tries:
-        attack.world.after(SECOND // 2, promote, attack, member_id, tries - 1)
+    for attempt in range(PROMOTIONS_MAX):
+        if attempt:
+            await sleep(attack.world, POLL)
+        if (api := attack.leader().api).is_open:
+            error, _ = await callback(partial(api.ask_consensus, ClusterOp.MEMBER_PROMOTE, request))
+            if error is None:
+                return

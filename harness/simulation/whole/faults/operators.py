@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from harness.simulation.whole.clients.users import root_of
 from harness.simulation.whole.config import NodeKnobs
 from harness.simulation.whole.faults.attack import Attack
+from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
 from harness.simulation.whole.system.world import MS, SECOND
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.messages import Op
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.node import SimNode
 
 
 def ask(node: SimNode, op: Op, request: bytes, lane: str) -> None:

@@ -5,15 +5,13 @@ Meanwhile clients ask for a feature that all members have to know.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from harness.simulation.whole.cluster import SimCluster
+from harness.simulation.whole.faults.attack import Attack
 from harness.simulation.whole.node import OLD
 from quorate.api.calls.gate import Gate
 from quorate.wire import levels
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.cluster import SimCluster
-    from harness.simulation.whole.faults.attack import Attack
 
 USED: Final = "new feature is used"  # counted beside the faults
 FORWARD: Final = 0.75  # share of steps that upgrade a member

@@ -9,15 +9,11 @@ A new leader restarts the time of all leases, so the rule has two parts:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from harness.simulation.whole.cluster import SimCluster
+from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.plan import slow_request_time
 from harness.simulation.whole.rules.service import ELECTIONS, SETTLE, is_majority, well_majority
 from harness.simulation.whole.system.world import MS, SECOND, Violation
-
-if TYPE_CHECKING:
-    from harness.simulation.whole.cluster import SimCluster
-    from harness.simulation.whole.node import SimNode
 
 LATE = 3 * SECOND  # plus some election timeouts and two slow requests: by so much a lease may outlive its TTL
 

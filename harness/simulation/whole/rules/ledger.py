@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 from zlib import crc32
 
 from harness.checking.abandoned import Acknowledged
 from harness.checking.history import Change
+from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.system.world import SECOND, Violation
 from quorate.consensus.log.wal import Wal
 from quorate.consensus.peers.frames import PeerMessage
@@ -17,12 +18,6 @@ from quorate.storage.db.database import Row
 from quorate.storage.db.records import key_value_of
 from quorate.storage.service import Service
 from quorate.wire.messages import ENTRY, main_revision
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from harness.simulation.whole.node import SimNode
-
 
 _NO_ROLE = (-1, None)  # no event yet in this life
 
