@@ -92,6 +92,15 @@ class Member(Node):
         finally:
             self.troubles.remove(why)
 
+    @contextmanager
+    def may_end(self, why: str) -> Iterator[None]:
+        """Permit the node to end during the block."""
+        self.stopped_by.append(why)
+        try:
+            yield
+        finally:
+            self.stopped_by.remove(why)
+
     def free_bytes(self) -> int:
         """The free space of its disk."""
         return shutil.disk_usage(self.data_dir.parent).free
@@ -141,6 +150,9 @@ class ChaosCluster:
     def peer_url(self, node: Member) -> str:
         """A member listens on its own peer port, and is known by the port of its proxy."""
         return f"http://{HOST}:{self.network.ports[self.nodes.index(node)]}"
+
+    def others(self, node: Member) -> list[Member]:
+        return [other for other in self.nodes if other is not node]
 
     def announce(self) -> None:
         """Put the present names and addresses of the members into the flags of all nodes."""

@@ -20,7 +20,6 @@ from harness.chaos.clients.workload import Clients
 from harness.chaos.cluster import ChaosCluster, Member, chaos_cluster
 from harness.chaos.faults import file_damage, joining, load, machines, maintenance, network, processes, starts
 from harness.chaos.faults.registry import FAULTS, Fault, NotNow
-from harness.chaos.links import Rule
 from harness.chaos.plan import Planned, draw, with_opening
 from harness.chaos.record import Record
 from harness.chaos.service_rule import watch as watch_service
@@ -160,8 +159,7 @@ async def _until_service_is_judged(cluster: ChaosCluster) -> None:
         if node.product is not node.plain:  # the rule exempts a member with a faked clock
             await machines.restart_as(cluster, node, node.plain, "the real time")
     isolated = random.Random(f"judged {cluster.seed}").randrange(len(cluster.nodes))
-    pairs = [pair for pair in network.everyone(cluster) if isolated in pair]
-    isolation = asyncio.create_task(network.during(cluster, "isolated", pairs, Rule(cut=True), JUDGED_WITHIN_S))
+    isolation = asyncio.create_task(network.isolate(cluster, isolated, JUDGED_WITHIN_S))
     while not cluster.rounds_served and not isolation.done():  # noqa: ASYNC110 - a counter of another task
         await asyncio.sleep(POLL_S)
     isolation.cancel()

@@ -47,19 +47,16 @@ async def _swap_one(cluster: ChaosCluster, node: Member, is_killed: bool) -> Non
     etcd = node.plain
     for _ in range(ATTEMPTS_MAX):
         await install(cluster, node, cluster.product, is_killed)
-        node.stopped_by.append("swap")
-        try:
+        with node.may_end("swap"):
             if not (refusal := await _refusal(node)):
                 return
             if RUN_ETCD not in refusal:
                 break
             cluster.note(f"{node.name}: {refusal}")
-            if 2 * sum(not other.plain.is_etcd for other in cluster.nodes if other is not node) > len(cluster.nodes):
+            if 2 * sum(not other.plain.is_etcd for other in cluster.others(node)) > len(cluster.nodes):
                 await _start_empty(cluster, node)
                 return
             await install(cluster, node, etcd, True)
-        finally:
-            node.stopped_by.remove("swap")
         await until_ready(cluster, node, CATCH_UP_S)
         is_killed = False
     cluster.finding(f"{node.name} was not converted: {refusal}")

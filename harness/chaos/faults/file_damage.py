@@ -11,14 +11,14 @@ import asyncio
 import os
 import random
 import shutil
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from harness.chaos.cluster import ChaosCluster, Member, until_ready
-from harness.chaos.faults.registry import NotNow, anyone_free, fault
+from harness.chaos.faults.registry import NotNow, fault, renewing
 from quorate.proto import rpc_pb2
 
 Damage = Callable[[Path, random.Random], str]  # changes files of the directory `member` and describes the change
@@ -94,54 +94,39 @@ def _three(cluster: ChaosCluster) -> str:
 
 async def damage_stopped(damage: Damage, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Damage files while the node is down, then start it at once."""
-    node = _victim(cluster, dice)
-    async with cluster.renewal:
-        with _excused(node):
-            async with node.busy:
-                await asyncio.to_thread(node.stop if dice.random() < 0.5 else node.kill)
-                try:
-                    what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
-                    cluster.note(f"damage to {node.name}: {what}")
-                finally:
-                    node.start()
-            await _until_healed(cluster, node)
+    async with _healing(cluster, dice) as node, _switched_off(node, is_killed=dice.random() >= 0.5):
+        what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
+        cluster.note(f"damage to {node.name}: {what}")
 
 
 async def damage_running(damage: Damage, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Damage files under the running node, which may or may not notice. Restart it after a while."""
-    node = _victim(cluster, dice)
-    async with cluster.renewal:
-        with _excused(node):
-            async with node.busy:
-                try:
-                    what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
-                    cluster.note(f"damage to {node.name}, which runs: {what}")
-                    await asyncio.sleep(seconds)
-                finally:
-                    await asyncio.to_thread(node.kill)
-                    node.start()
-            await _until_healed(cluster, node)
+    async with _healing(cluster, dice) as node, node.busy:
+        try:
+            what = await asyncio.to_thread(damage, node.data_dir / "member", dice)
+            cluster.note(f"damage to {node.name}, which runs: {what}")
+            await asyncio.sleep(seconds)
+        finally:
+            await asyncio.to_thread(node.kill)
+            node.start()
 
 
 async def go_back(folders: tuple[str, ...], cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Copy folders of a member, let it acknowledge further writes, and put the old copy back."""
-    node = _victim(cluster, dice)
-    member, past = node.data_dir / "member", cluster.directory / "past"
-    async with cluster.renewal:
-        with _excused(node):
-            async with _switched_off(node):
-                await asyncio.to_thread(replace_folders, member, past, folders)
-            await until_ready(cluster, node)
-            await asyncio.sleep(seconds)
-            async with _switched_off(node):
-                others = [until_ready(cluster, other, OTHERS_S) for other in cluster.nodes if other is not node]
-                if not all(await asyncio.gather(*others)) or node.troubles or node.free_bytes() < COPY_BYTES:
-                    raise NotNow
-                await asyncio.to_thread(replace_folders, past, member, folders)
-                if node.disk is not None:
-                    await asyncio.to_thread(node.disk.sync)
-                cluster.note(f"damage to {node.name}: an earlier state of {' and '.join(folders)}")
-            await _until_healed(cluster, node)
+    async with _healing(cluster, dice) as node:
+        member, past = node.data_dir / "member", cluster.directory / "past"
+        async with _switched_off(node):
+            await asyncio.to_thread(replace_folders, member, past, folders)
+        await until_ready(cluster, node)
+        await asyncio.sleep(seconds)
+        async with _switched_off(node):
+            others = [until_ready(cluster, other, OTHERS_S) for other in cluster.others(node)]
+            if not all(await asyncio.gather(*others)) or node.troubles or node.free_bytes() < COPY_BYTES:
+                raise NotNow
+            await asyncio.to_thread(replace_folders, past, member, folders)
+            if node.disk is not None:
+                await asyncio.to_thread(node.disk.sync)
+            cluster.note(f"damage to {node.name}: an earlier state of {' and '.join(folders)}")
 
 
 def replace_folders(source: Path, target: Path, folders: tuple[str, ...]) -> None:
@@ -154,9 +139,9 @@ def replace_folders(source: Path, target: Path, folders: tuple[str, ...]) -> Non
 
 
 @asynccontextmanager
-async def _switched_off(node: Member) -> AsyncIterator[None]:
+async def _switched_off(node: Member, is_killed: bool = True) -> AsyncIterator[None]:
     async with node.busy:
-        await asyncio.to_thread(node.kill)
+        await asyncio.to_thread(node.kill if is_killed else node.stop)
         try:
             yield
         finally:
@@ -172,37 +157,25 @@ fault("bits of the log turn under a running member", _three)(partial(damage_runn
 fault("bits of the database turn under a running member", _three)(partial(damage_running, flip_bits_of_database))
 
 
-def _victim(cluster: ChaosCluster, dice: random.Random) -> Member:
-    if cluster.renewal.locked():
-        raise NotNow  # one member at a time
-    return anyone_free(cluster, dice)
-
-
-@contextmanager
-def _excused(node: Member) -> Iterator[None]:
-    """Permit the node to end with an error."""
-    node.may_trace = True
-    node.stopped_by.append("damage")
-    try:
-        yield
-    finally:
-        node.stopped_by.remove("damage")
-
-
-async def _until_healed(cluster: ChaosCluster, node: Member) -> None:
-    """Return when the member votes and reports no damage."""
-    await asyncio.sleep(READ_OVER_S)
-    began = asyncio.get_running_loop().time()
-    while not await _is_healed(cluster, node):  # noqa: ASYNC110 - the state of another process
-        await asyncio.sleep(POLL_S)
-    cluster.note(f"{node.name} has healed, {asyncio.get_running_loop().time() - began:.1f} s later")
+@asynccontextmanager
+async def _healing(cluster: ChaosCluster, dice: random.Random) -> AsyncIterator[Member]:
+    """A victim that may end with an error. After the block, wait until it votes and reports no damage."""
+    async with renewing(cluster, dice) as node:
+        node.may_trace = True
+        with node.may_end("damage"):
+            yield node
+            await asyncio.sleep(READ_OVER_S)
+            began = asyncio.get_running_loop().time()
+            while not await _is_healed(cluster, node):  # noqa: ASYNC110 - the state of another process
+                await asyncio.sleep(POLL_S)
+            cluster.note(f"{node.name} has healed, {asyncio.get_running_loop().time() - began:.1f} s later")
 
 
 async def _is_healed(cluster: ChaosCluster, node: Member) -> bool:
     status = await cluster.status(node)
     if status is None or any(error.startswith("quorate:") for error in status.errors):
         return False
-    members = await cluster.members([other for other in cluster.nodes if other is not node])
+    members = await cluster.members(cluster.others(node))
     mine = next((member for member in members or () if member.ID == status.header.member_id), None)
     if mine is None or mine.isLearner:
         return False

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from harness.chaos.cluster import ChaosCluster, Member
 from harness.chaos.faults import machines, maintenance
 from harness.chaos.faults.processes import down
-from harness.chaos.faults.registry import NotNow, anyone_free, fault
+from harness.chaos.faults.registry import NotNow, fault, renewing
 from harness.chaos.users import PASSWORD
 from quorate.discovery.joining import MARK, SILENCE_S
 
@@ -70,10 +70,8 @@ WAYS: Final[Mapping[str, tuple[Loss, tuple[Step, ...]]]] = {
 
 
 async def join(way: str, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    if cluster.renewal.locked():
-        raise NotNow  # one member at a time
-    node, (lose, steps) = anyone_free(cluster, dice), WAYS[way]
-    async with cluster.renewal:
+    lose, steps = WAYS[way]
+    async with renewing(cluster, dice) as node:
         with node.in_trouble("joining"):
             async with node.busy:
                 old = await maintenance.listed(cluster, node)
@@ -81,7 +79,7 @@ async def join(way: str, cluster: ChaosCluster, dice: random.Random, seconds: fl
                     raise NotNow
                 cluster.note(f"{way}: {node.name} ({old.ID:x}) is lost")
                 await lose(cluster, dice, node, old.ID)
-                others = [f"http://{other.endpoint}" for other in cluster.nodes if other is not node]
+                others = [f"http://{other.endpoint}" for other in cluster.others(node)]
                 node.set_flag("--join", ",".join(dice.sample(others, dice.randint(1, len(others)))))
                 if cluster.users is not None:
                     node.set_flag("--discovery-user", f"root:{PASSWORD}")

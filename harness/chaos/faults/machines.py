@@ -71,7 +71,8 @@ async def full_disk(cluster: ChaosCluster, dice: random.Random, seconds: float) 
         await asyncio.sleep(seconds)
     finally:
         ballast.unlink(missing_ok=True)
-        await asyncio.shield(asyncio.ensure_future(_there_is_room(cluster, node)))
+        await asyncio.shield(disarm(cluster))  # as an operator would
+        cluster.note(f"the disk of {node.name} has room")
         node.stopped_by.remove("full disk")
 
 
@@ -88,12 +89,6 @@ def _fill(path: str) -> None:
                 step //= 4
     finally:
         os.close(descriptor)
-
-
-async def _there_is_room(cluster: ChaosCluster, node: Member) -> None:
-    """Disarm the alarm, as an operator would."""
-    await disarm(cluster)
-    cluster.note(f"the disk of {node.name} has room")
 
 
 async def watch_room(cluster: ChaosCluster) -> None:

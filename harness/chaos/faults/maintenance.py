@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 
 from harness.callers.rpc import refusal
 from harness.chaos.cluster import ChaosCluster, Member
-from harness.chaos.faults.registry import NotNow, anyone_free, fault, several
+from harness.chaos.faults.registry import NotNow, fault, renewing, several
 from quorate.proto import rpc_pb2
 
 CALL_S_MAX = 5.0
@@ -83,16 +83,12 @@ async def hash_one(cluster: ChaosCluster, dice: random.Random, seconds: float) -
 @fault("member replacement", several)
 async def replace_member(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     """Remove a member, wipe its disk, and add it again as a learner or a voter."""
-    if cluster.renewal.locked():
-        raise NotNow  # one member at a time
-    node = anyone_free(cluster, dice)
-    async with cluster.renewal:
+    async with renewing(cluster, dice) as node:
         with node.in_trouble("replacement"):
             await _replace(cluster, dice, node)
 
 
 async def _replace(cluster: ChaosCluster, dice: random.Random, node: Member) -> None:
-    others = [other for other in cluster.nodes if other is not node]
     async with node.busy:
         old = await listed(cluster, node)
         if old is None:
@@ -100,7 +96,7 @@ async def _replace(cluster: ChaosCluster, dice: random.Random, node: Member) -> 
         await remove(cluster, node, old.ID)
         await wipe(node)
         learner = dice.random() < 0.5
-        added = await _add(cluster, others, cluster.peer_url(node), learner)
+        added = await _add(cluster, cluster.others(node), cluster.peer_url(node), learner)
         cluster.network.know(added, cluster.nodes.index(node))
         node.set_flag("--initial-cluster-state", "existing")
         node.start()
@@ -111,13 +107,13 @@ async def _replace(cluster: ChaosCluster, dice: random.Random, node: Member) -> 
 
 async def listed(cluster: ChaosCluster, node: Member) -> rpc_pb2.Member | None:
     """The member at the peer URL of the node; None if the others list none, or have no quorum."""
-    members = await cluster.members([other for other in cluster.nodes if other is not node])
+    members = await cluster.members(cluster.others(node))
     return next((member for member in members or () if list(member.peerURLs) == [cluster.peer_url(node)]), None)
 
 
 async def remove(cluster: ChaosCluster, node: Member, member: int) -> None:
     """Repeat the request until the member is removed. A request without an answer may have been carried out."""
-    others = [other for other in cluster.nodes if other is not node]
+    others = cluster.others(node)
     cluster.note(f"remove {node.name} ({member:x})")
     while not await _until_done(cluster, others, rpc_pb2.MemberRemoveRequest(ID=member)):
         members = await cluster.members(others)
@@ -135,7 +131,7 @@ async def wipe(node: Member) -> None:
 
 
 async def promote(cluster: ChaosCluster, node: Member, member: int) -> None:
-    others = [other for other in cluster.nodes if other is not node]
+    others = cluster.others(node)
     request = rpc_pb2.MemberPromoteRequest(ID=member)
     while not await _until_done(cluster, others, request):
         members = await cluster.members(others)

@@ -10,8 +10,7 @@ from itertools import permutations
 from harness.chaos.cluster import ChaosCluster
 from harness.chaos.faults.registry import fault, several, victim
 from harness.chaos.links import Rule
-
-Pair = tuple[int, int]
+from harness.checking.service import Pair
 
 
 def everyone(cluster: ChaosCluster) -> list[Pair]:
@@ -38,20 +37,19 @@ async def _number(cluster: ChaosCluster, dice: random.Random, leads: bool) -> in
     return cluster.nodes.index(leader) if leads and leader is not None else dice.choice(others)
 
 
-def _around(cluster: ChaosCluster, number: int) -> list[Pair]:
-    return [pair for pair in everyone(cluster) if number in pair]
+async def isolate(cluster: ChaosCluster, number: int, seconds: float, what: str = "isolated") -> None:
+    """Cut all links of a node for some time."""
+    await during(cluster, what, [pair for pair in everyone(cluster) if number in pair], Rule(cut=True), seconds)
 
 
 @fault("isolate the leader", several)
 async def isolate_leader(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    number = await _number(cluster, dice, True)
-    await during(cluster, "isolated", _around(cluster, number), Rule(cut=True), seconds)
+    await isolate(cluster, await _number(cluster, dice, True), seconds)
 
 
 @fault("isolate a follower", several)
 async def isolate_follower(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    number = await _number(cluster, dice, False)
-    await during(cluster, "isolated", _around(cluster, number), Rule(cut=True), seconds)
+    await isolate(cluster, await _number(cluster, dice, False), seconds)
 
 
 @fault("one way: a member is not heard", several)
@@ -89,7 +87,7 @@ async def flapping(cluster: ChaosCluster, dice: random.Random, seconds: float) -
     number = cluster.nodes.index(await victim(cluster, dice))
     ends = asyncio.get_running_loop().time() + seconds
     while asyncio.get_running_loop().time() < ends:
-        await during(cluster, "flapping", _around(cluster, number), Rule(cut=True), dice.uniform(0.1, 1.5))
+        await isolate(cluster, number, dice.uniform(0.1, 1.5), "flapping")
         await asyncio.sleep(dice.uniform(0.05, 0.8))
 
 

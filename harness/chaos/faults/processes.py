@@ -50,13 +50,17 @@ async def pause_service(service: Service, cluster: ChaosCluster, dice: random.Ra
 async def _pause(cluster: ChaosCluster, node: Member, pids: list[int], what: str, seconds: float) -> None:
     cluster.note(f"pause {what} of {node.name}")
     with node.in_trouble("pause"):
-        send_signal(pids, signal.SIGSTOP)
-        try:
-            await asyncio.sleep(seconds)
-        finally:
-            alive = set(members.marked(node.mark))
-            send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
-            cluster.note(f"continue {what} of {node.name}")
+        await _hold(node, pids, seconds)
+    cluster.note(f"continue {what} of {node.name}")
+
+
+async def _hold(node: Member, pids: list[int], seconds: float) -> None:
+    send_signal(pids, signal.SIGSTOP)
+    try:
+        await asyncio.sleep(seconds)
+    finally:
+        alive = set(members.marked(node.mark))
+        send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
 
 
 for _service in SERVICES:
@@ -72,13 +76,7 @@ async def stutter(cluster: ChaosCluster, dice: random.Random, seconds: float) ->
     ends = asyncio.get_running_loop().time() + seconds
     with node.in_trouble("stutter"):
         while asyncio.get_running_loop().time() < ends:
-            pids = service_pids(node, service)
-            send_signal(pids, signal.SIGSTOP)
-            try:
-                await asyncio.sleep(dice.uniform(0.05, 0.4))
-            finally:
-                alive = set(members.marked(node.mark))
-                send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
+            await _hold(node, service_pids(node, service), dice.uniform(0.05, 0.4))
             await asyncio.sleep(dice.uniform(0.01, 0.2))
 
 
@@ -136,22 +134,16 @@ async def kill_node(cluster: ChaosCluster, dice: random.Random, seconds: float) 
         await down(cluster, node, seconds, "kill")
 
 
-@fault("kill leader node")
-async def kill_leader(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+async def leader_down(how: str, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     node = await cluster.leader(1.0)
     if node is None or node.busy.locked():
         raise NotNow
     async with node.busy:
-        await down(cluster, node, seconds, "kill")
+        await down(cluster, node, seconds, how)
 
 
-@fault("stop leader node")
-async def stop_leader(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    node = await cluster.leader(1.0)
-    if node is None or node.busy.locked():
-        raise NotNow
-    async with node.busy:
-        await down(cluster, node, seconds, "stop")
+for _how in ("kill", "stop"):
+    fault(f"{_how} leader node")(partial(leader_down, _how))
 
 
 @fault("kill all nodes")

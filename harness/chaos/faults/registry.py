@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Final
 
@@ -58,3 +59,13 @@ def anyone_free(cluster: ChaosCluster, dice: random.Random) -> Member:
     if not free:
         raise NotNow
     return dice.choice(free)
+
+
+@asynccontextmanager
+async def renewing(cluster: ChaosCluster, dice: random.Random) -> AsyncIterator[Member]:
+    """A free node that may lose its data during the block. Only one node at a time may."""
+    if cluster.renewal.locked():
+        raise NotNow
+    node = anyone_free(cluster, dice)
+    async with cluster.renewal:
+        yield node

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 import signal
-from contextlib import suppress
 from typing import Final
 
 from harness.chaos.cluster import ChaosCluster
 from harness.chaos.faults import network
 from harness.chaos.faults.processes import down
 from harness.chaos.faults.registry import anyone_free, fault, several
-from harness.chaos.links import Rule
 from harness.nodes.cluster import SERVICES, service_pids
+from quorate.testing.members import send_signal
 
 START_S: Final = 3.0  # about the time until a member serves
 
@@ -29,16 +27,13 @@ async def kill_while_starting(cluster: ChaosCluster, dice: random.Random, second
             await asyncio.sleep(dice.uniform(0.0, START_S))
             service = dice.choice(SERVICES)
             cluster.note(f"kill {service} of {node.name} while it starts")
-            for pid in service_pids(node, service):
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
+            send_signal(service_pids(node, service), signal.SIGKILL)
             await asyncio.sleep(dice.uniform(0.0, 1.0))
 
 
 @fault("a member starts behind a partition", several)
 async def start_isolated(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     node = anyone_free(cluster, dice)
-    pairs = [pair for pair in network.everyone(cluster) if cluster.nodes.index(node) in pair]
     async with asyncio.TaskGroup() as group, node.busy:
-        group.create_task(network.during(cluster, "isolated", pairs, Rule(cut=True), START_S + seconds))
+        group.create_task(network.isolate(cluster, cluster.nodes.index(node), START_S + seconds))
         await down(cluster, node, 0.0, "kill")
