@@ -52,7 +52,7 @@ KNOBS: Final[Mapping[str, tuple[tuple[str, ...], ...]]] = {
 }
 
 
-class Member(Node):
+class ChaosNode(Node):
     """A node whose data directory is on its own disk."""
 
     def __init__(self, product: servers.Product, name: str, directory: Path) -> None:
@@ -120,7 +120,7 @@ class ChaosCluster:
 
     seed: int
     directory: Path
-    nodes: list[Member]
+    nodes: list[ChaosNode]
     network: Network
     callers: dict[str, AsyncCaller]  # for the operator's calls
     knobs: dict[str, tuple[str, ...]]
@@ -147,11 +147,11 @@ class ChaosCluster:
         ticks = self.knobs["ticks"]
         return int(ticks[-1]) / 1000 if ticks else 1.0
 
-    def peer_url(self, node: Member) -> str:
+    def peer_url(self, node: ChaosNode) -> str:
         """A member listens on its own peer port, and is known by the port of its proxy."""
         return f"http://{HOST}:{self.network.ports[self.nodes.index(node)]}"
 
-    def others(self, node: Member) -> list[Member]:
+    def others(self, node: ChaosNode) -> list[ChaosNode]:
         return [other for other in self.nodes if other is not node]
 
     def announce(self) -> None:
@@ -182,17 +182,17 @@ class ChaosCluster:
                     self.note(f"{node.name}: {pid} {processes.command_line(pid)[-60:]} is {state} in {' '.join(waits)}")
                     self.note(_stacks(pid))
 
-    async def call(self, node: Member, request: Message, timeout_s: float) -> Any:
+    async def call(self, node: ChaosNode, request: Message, timeout_s: float) -> Any:
         """The answer to a call of the operator. Raises `grpc.RpcError`."""
         return await self.callers[node.name].unary(request, timeout_s)
 
-    async def attempt(self, node: Member, request: Message, timeout_s: float) -> Any:
+    async def attempt(self, node: ChaosNode, request: Message, timeout_s: float) -> Any:
         """Like `call`, but None if the call fails."""
         with suppress(grpc.RpcError):
             return await self.call(node, request, timeout_s)
         return None
 
-    async def leader(self, within_s: float = 5.0) -> Member | None:
+    async def leader(self, within_s: float = 5.0) -> ChaosNode | None:
         """The member that most members name as the leader; None if there is none in time."""
         deadline = time.monotonic() + within_s
         while time.monotonic() < deadline:
@@ -203,12 +203,12 @@ class ChaosCluster:
             await asyncio.sleep(POLL_S)
         return None
 
-    async def status(self, node: Member, timeout_s: float = 1.0) -> rpc_pb2.StatusResponse | None:
+    async def status(self, node: ChaosNode, timeout_s: float = 1.0) -> rpc_pb2.StatusResponse | None:
         """The member's own status; None if it does not answer."""
         answer: rpc_pb2.StatusResponse | None = await self.attempt(node, rpc_pb2.StatusRequest(), timeout_s)
         return answer
 
-    async def members(self, nodes: Sequence[Member]) -> Sequence[rpc_pb2.Member] | None:
+    async def members(self, nodes: Sequence[ChaosNode]) -> Sequence[rpc_pb2.Member] | None:
         """The member list, from the first of these nodes that answers with a quorum; None if none does."""
         request = rpc_pb2.MemberListRequest(linearizable=True)
         for node in nodes:
@@ -231,12 +231,12 @@ class ChaosCluster:
             for node in self.nodes:
                 await self.supervise(node)
 
-    def _situation(self, node: Member) -> Situation:
+    def _situation(self, node: ChaosNode) -> Situation:
         others = [port for number, port in enumerate(self.network.ports) if self.nodes[number] is not node]
         is_full = any("ENOSPC" in why for why in node.stopped_by)
         return Situation(lambda: 0 if is_full else node.free_bytes(), others)
 
-    async def supervise(self, node: Member) -> None:
+    async def supervise(self, node: ChaosNode) -> None:
         """Restart the node if it has ended and no fault holds it."""
         process, starts = node.process, node.starts
         if process is None or node.busy.locked():
@@ -331,7 +331,7 @@ async def chaos_cluster(
     flags = tuple(word for words in knobs.values() for word in words)
     today = _with_segments(servers.quorate(), seed)
     first = today if product is None else _with_segments(product, seed)
-    members = [Member(first, f"m{number}", directory) for number in range(size)]
+    members = [ChaosNode(first, f"m{number}", directory) for number in range(size)]
     await network.open([member.peer_port for member in members])
     for member in members:
         member.flags = (*member.own_flags(members), "--log-level", "info", *flags)
@@ -375,7 +375,7 @@ def _clear_away(cluster: ChaosCluster) -> None:
                 image.unlink()
 
 
-async def until_ready(cluster: ChaosCluster, node: Member, within_s: float = READY_WITHIN_S) -> bool:
+async def until_ready(cluster: ChaosCluster, node: ChaosNode, within_s: float = READY_WITHIN_S) -> bool:
     """Whether the node accepted a put in time."""
     request = rpc_pb2.PutRequest(key=b"ready", value=b"1")
     deadline = time.monotonic() + within_s

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from harness.chaos.faults.registry import Fault
+from harness.chaos.faults.registry import FaultKind
 
 LANES: Final = (2, 3, 4)  # highest number of concurrent faults
 SHARE: Final = (0.4, 0.7, 1.0)  # of all kinds, for one run: some mixtures would never occur if each run used all kinds
@@ -26,11 +26,11 @@ class Planned:
 
     begins: float
     seconds: float
-    fault: Fault
+    fault: FaultKind
     seed: str  # for the fault's own random generator
 
 
-def draw(seed: int, seconds: float, faults: Sequence[Fault]) -> list[list[Planned]]:
+def draw(seed: int, seconds: float, faults: Sequence[FaultKind]) -> list[list[Planned]]:
     """The faults of each lane, in order. Lanes run concurrently."""
     dice = random.Random(f"plan {seed}")
     wanted = max(3, round(len(faults) * dice.choice(SHARE)))
@@ -51,7 +51,7 @@ def draw(seed: int, seconds: float, faults: Sequence[Fault]) -> list[list[Planne
     return lanes
 
 
-def with_opening(seed: int, lanes: list[list[Planned]], faults: Sequence[Fault]) -> list[list[Planned]]:
+def with_opening(seed: int, lanes: list[list[Planned]], faults: Sequence[FaultKind]) -> list[list[Planned]]:
     """Begin a run of an odd seed and concurrent faults with OPENING, in a lane of its own.
 
     Only one member is renewed at a time, so in a short run such a fault rarely finds its turn by chance.
@@ -60,7 +60,7 @@ def with_opening(seed: int, lanes: list[list[Planned]], faults: Sequence[Fault])
     return [*lanes, opening] if seed % 2 and len(lanes) > 1 else lanes
 
 
-def _without_favourites(chosen: Sequence[Fault], dice: random.Random) -> Iterator[Fault]:
+def _without_favourites(chosen: Sequence[FaultKind], dice: random.Random) -> Iterator[FaultKind]:
     """Endless rounds in which each kind occurs `weight` times, so that no kind is missing from a run by chance."""
     while True:
         round_ = [fault for fault in chosen for _ in range(fault.weight)]

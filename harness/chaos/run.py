@@ -17,9 +17,9 @@ from harness.chaos import backups, swaps
 from harness.chaos.clients.crowd import ChaosClient, Crowd
 from harness.chaos.clients.watchers import Watcher, joined
 from harness.chaos.clients.workload import Clients
-from harness.chaos.cluster import ChaosCluster, Member, chaos_cluster
+from harness.chaos.cluster import ChaosCluster, ChaosNode, chaos_cluster
 from harness.chaos.faults import file_damage, joining, load, machines, maintenance, network, processes, starts
-from harness.chaos.faults.registry import FAULTS, Fault, NotNow
+from harness.chaos.faults.registry import FAULTS, FaultKind, NotNow
 from harness.chaos.plan import Planned, draw, with_opening
 from harness.chaos.record import Record
 from harness.chaos.service_rule import watch as watch_service
@@ -130,7 +130,7 @@ async def _lane(
         under_way.remove(planned.fault.name)
 
 
-async def _one(cluster: ChaosCluster, fault: Fault, dice: random.Random, seconds: float) -> bool:
+async def _one(cluster: ChaosCluster, fault: FaultKind, dice: random.Random, seconds: float) -> bool:
     """Whether the fault found a victim within its planned time."""
     loop = asyncio.get_running_loop()
     until = loop.time() + seconds
@@ -203,7 +203,7 @@ async def _settle(cluster: ChaosCluster, clients: Clients) -> None:
     await _compare(cluster, clients)
 
 
-async def _put_until_accepted(cluster: ChaosCluster, node: Member) -> int:
+async def _put_until_accepted(cluster: ChaosCluster, node: ChaosNode) -> int:
     request = rpc_pb2.PutRequest(key=b"final", value=node.name.encode())
     while True:
         try:

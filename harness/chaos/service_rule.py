@@ -11,7 +11,7 @@ from typing import Final
 import grpc
 
 from harness.callers.rpc import refusal
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.starts import ROOM_BYTES
 from harness.checking.service import ServiceRule, Sight
 from quorate.proto import rpc_pb2
@@ -73,13 +73,13 @@ def sight(cluster: ChaosCluster) -> Sight:
     return Sight(numbers, well, cut, frozenset(pair for pair, link in links.items() if link.rules) - cut)
 
 
-def _is_well(node: Member) -> bool:
+def _is_well(node: ChaosNode) -> bool:
     is_undisturbed = not (node.troubles or node.stopped_by or node.busy.locked())
     has_own_clock = node.product is node.plain
     return is_undisturbed and has_own_clock and node.free_bytes() > ROOM_BYTES
 
 
-async def _serve(cluster: ChaosCluster, node: Member, due: list[int], failed: Callable[[str], None]) -> None:
+async def _serve(cluster: ChaosCluster, node: ChaosNode, due: list[int], failed: Callable[[str], None]) -> None:
     """Put a key at this member and read it, until both succeed. Then wait for the end of the `due` leases."""
     put = rpc_pb2.PutRequest(key=b"served", value=node.name.encode())
     leases = [rpc_pb2.LeaseTimeToLiveRequest(ID=lease) for lease in due]

@@ -7,9 +7,9 @@ import random
 from collections import Counter
 from typing import Final
 
-from harness.chaos.cluster import ChaosCluster, Member, last_line, until_ready
+from harness.chaos.cluster import ChaosCluster, ChaosNode, last_line, until_ready
 from harness.chaos.faults.maintenance import wipe
-from harness.chaos.faults.registry import Fault
+from harness.chaos.faults.registry import FaultKind
 from harness.chaos.versions import install
 from quorate.node.launcher.etcd_data import is_etcds_database
 from quorate.swap.refusal import RUN_ETCD
@@ -25,7 +25,7 @@ _UNFIT: Final = ("member replacement", "full disk", "ENOSPC on write")
 ERRORS_OF_ETCD: Final = ("UNKNOWN raft proposal dropped", "UNKNOWN rpc error: code = ")
 
 
-def fits(fault: Fault) -> bool:
+def fits(fault: FaultKind) -> bool:
     """Whether the fault may strike a cluster that has members of etcd."""
     module = getattr(fault.act, "func", fault.act).__module__
     return not module.endswith(_OF_QUORATE) and fault.name not in _UNFIT
@@ -42,7 +42,7 @@ async def swap(cluster: ChaosCluster, seconds: float, faults: Counter[str]) -> N
         faults["swap"] += 1
 
 
-async def _swap_one(cluster: ChaosCluster, node: Member, is_killed: bool) -> None:
+async def _swap_one(cluster: ChaosCluster, node: ChaosNode, is_killed: bool) -> None:
     """Return when the member is converted. The advice of a refusal is followed."""
     etcd = node.plain
     for _ in range(ATTEMPTS_MAX):
@@ -62,7 +62,7 @@ async def _swap_one(cluster: ChaosCluster, node: Member, is_killed: bool) -> Non
     cluster.finding(f"{node.name} was not converted: {refusal}")
 
 
-async def _start_empty(cluster: ChaosCluster, node: Member) -> None:
+async def _start_empty(cluster: ChaosCluster, node: ChaosNode) -> None:
     async with node.busy:
         cluster.note(f"{node.name} starts on an empty directory")
         await wipe(node)
@@ -70,7 +70,7 @@ async def _start_empty(cluster: ChaosCluster, node: Member) -> None:
         node.start()
 
 
-async def _refusal(node: Member) -> str:
+async def _refusal(node: ChaosNode) -> str:
     """Wait for the conversion, which other faults may interrupt. Returns the sentence that refuses it, if any."""
     while True:
         async with node.busy:  # a power failure takes the disk away

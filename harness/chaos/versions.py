@@ -7,7 +7,7 @@ import random
 from collections import Counter
 from typing import Final
 
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.nodes.servers import Product
 
 BACK: Final = 0.3  # probability that the next step takes a member back
@@ -43,7 +43,7 @@ async def upgrade(cluster: ChaosCluster, earlier: Product, seconds: float, fault
         faults["upgrade" if is_new else "downgrade"] += 1
 
 
-async def install(cluster: ChaosCluster, node: Member, product: Product, is_killed: bool) -> None:
+async def install(cluster: ChaosCluster, node: ChaosNode, product: Product, is_killed: bool) -> None:
     """End the node, and start it as another product."""
     async with node.busy:
         cluster.note(f"{node.name} gets version {product.version}")

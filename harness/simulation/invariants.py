@@ -10,7 +10,7 @@ from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import AppendAck, Entry, HeartbeatAck, Message, Role, Vote, VoteResp
 
 
-class Member(Protocol):
+class CoreHost(Protocol):
     """The host of one core."""
 
     core: RaftCore
@@ -21,7 +21,7 @@ class Member(Protocol):
     def id(self) -> int: ...
 
 
-def check_promise(member: Member, message: Message) -> None:
+def check_promise(member: CoreHost, message: Message) -> None:
     """A member sends a vote or an acknowledgement only after its disk holds the state behind it."""
     disk = member.disk
     match message:
@@ -38,7 +38,7 @@ def check_promise(member: Member, message: Message) -> None:
             assert term == member.core.term
 
 
-class Ledger:
+class CoreLedger:
     """The decisions of the cluster as a whole, recorded outside of it."""
 
     def __init__(self) -> None:
@@ -49,7 +49,7 @@ class Ledger:
         self._handed_seen: dict[tuple[int, int], int] = {}
         self.reads_checked = 0
 
-    def note_committed(self, member: Member, entries: Sequence[Entry]) -> None:
+    def note_committed(self, member: CoreHost, entries: Sequence[Entry]) -> None:
         """State machine safety: all members apply the same entry at each index, in order."""
         assert [entry.index for entry in entries] == list(range(entries[0].index, entries[-1].index + 1))
         key = (member.id, member.life)
@@ -58,17 +58,17 @@ class Ledger:
         for entry in entries:
             assert self.committed.setdefault(entry.index, entry) == entry, "state machine safety"
 
-    def note_snapshot(self, member: Member, index: int) -> None:
+    def note_snapshot(self, member: CoreHost, index: int) -> None:
         """After a snapshot, committed entries continue behind its index."""
         assert index >= self._handed_seen.get((member.id, member.life), 0), "a snapshot took applied entries back"
         self._handed_seen[(member.id, member.life)] = index + 1
 
-    def check_read(self, member: Member, committed_when_asked: int, read_index: int) -> None:
+    def check_read(self, member: CoreHost, committed_when_asked: int, read_index: int) -> None:
         """A linearizable read sees all entries that were committed when it arrived."""
         assert read_index >= committed_when_asked, f"stale read on {member.id}"
         self.reads_checked += 1
 
-    def check(self, members: Mapping[int, Member], member: Member) -> None:
+    def check(self, members: Mapping[int, CoreHost], member: CoreHost) -> None:
         """Check all invariants after an event on `member`."""
         core = member.core
         key = (member.id, member.life)
@@ -89,7 +89,7 @@ class Ledger:
             else:
                 assert known == member.id, f"two leaders in term {core.term}"
 
-    def _check_leader_completeness(self, member: Member) -> None:
+    def _check_leader_completeness(self, member: CoreHost) -> None:
         """A new leader has every committed entry (paper 5.4). Entries of newer leaders may be missing if the result of
         its own election arrived late.
         """
@@ -100,7 +100,7 @@ class Ledger:
             if index >= member.core.first_index:
                 assert term == entry.term, f"leader {member.id} lacks committed entry {index}"
 
-    def check_logs_match(self, members: Mapping[int, Member]) -> None:
+    def check_logs_match(self, members: Mapping[int, CoreHost]) -> None:
         """Two entries with the same index and term have equal logs before them (paper 5.3)."""
         logs = [{entry.index: entry for entry in member.disk.log} for member in members.values()]
         for position, one in enumerate(logs):
@@ -113,7 +113,7 @@ class Ledger:
                         agreed = True
 
 
-def _check_quorum_has(members: Mapping[int, Member], leader: Member, index: int) -> None:
+def _check_quorum_has(members: Mapping[int, CoreHost], leader: CoreHost, index: int) -> None:
     """An entry is committed only after a quorum has it on disk."""
     term = leader.core.term_at(index)
     conf = leader.core.conf_state

@@ -7,7 +7,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from harness.simulation.raft_cluster import TICK, Faults, SimCluster, SimMember
+from harness.simulation.raft_cluster import TICK, CoreCluster, Faults, SimMember
 from harness.simulation.raft_disk import SimDisk
 from quorate.consensus.raft.confchange import replacement
 from quorate.consensus.raft.messages import ConfChange, ConfChangeKind, ConfState, RaftConfig
@@ -18,7 +18,7 @@ ASKS_EVERY = 10 * TICK
 READY_SHARE = 0.9
 
 
-class LosingCluster(SimCluster):
+class LosingCluster(CoreCluster):
     """At most one member at a time is without its disk, because two would be a majority of three."""
 
     def __init__(self, seed: int, founders: int, faults: Faults, config: RaftConfig) -> None:
@@ -87,14 +87,7 @@ class ForgettingCluster(LosingCluster):
 def run_seed(seed: int, kind: type[LosingCluster] = LosingCluster) -> LosingCluster:
     """One run. Raises AssertionError if an entry is lost or the cluster does not recover."""
     rng = random.Random(seed)
-    faults = Faults(
-        loss=rng.choice([0.0, 0.02, 0.1]),
-        duplication=rng.choice([0.0, 0.05]),
-        delay_max=rng.choice([5, 30, 120]),
-        disk_delay_max=rng.choice([3, 20, 150]),
-        fault_every=rng.choice([4, 10, 30]) * TICK,
-        kinds=tuple(rng.sample(KINDS, rng.randint(2, len(KINDS)))),
-    )
+    faults = replace(Faults.drawn(rng), kinds=tuple(rng.sample(KINDS, rng.randint(2, len(KINDS)))))
     config = RaftConfig(id=1, election_ticks=rng.choice([5, 10]), pre_vote=rng.random() < 0.8)
     cluster = kind(seed, rng.choice([3, 3, 5]), faults, config)
     cluster.run(lambda: False, 150 * TICK)

@@ -1,7 +1,7 @@
 """A cluster of Raft cores on one virtual clock, with network and disk faults drawn from the seed.
 
 Everything runs in one thread, in an order drawn from one random.Random, so a seed replays a run exactly. The parts are
-independent: `SimNetwork` does not know Raft, `SimDisk` knows only batches of entries, `SimMember` is the host of one
+independent: `CoreNetwork` does not know Raft, `SimDisk` knows only batches of entries, `SimMember` is the host of one
 core, and `invariants` checks all of them after each event.
 """
 
@@ -31,15 +31,7 @@ from quorate.consensus.raft.messages import (
 
 TICK = 100  # units of virtual time
 SNAPSHOT_LOST = 0.2
-FAULT_KINDS = (
-    "crash",
-    "partition",
-    "transfer",
-    "change",
-    "campaign",
-    "pause",
-    "pause leader",
-)
+FAULT_KINDS = ("crash", "partition", "transfer", "change", "campaign", "pause", "pause leader")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +45,18 @@ class Faults:
     fault_every: int = 0  # mean time between faults such as partitions and crashes; 0 for none
     kinds: tuple[str, ...] = FAULT_KINDS
 
+    @classmethod
+    def drawn(cls, rng: random.Random) -> Faults:
+        return cls(
+            loss=rng.choice([0.0, 0.02, 0.1]),
+            duplication=rng.choice([0.0, 0.05]),
+            delay_max=rng.choice([5, 30, 120]),
+            disk_delay_max=rng.choice([3, 20, 150]),
+            fault_every=rng.choice([4, 10, 30]) * TICK,
+        )
 
-class SimNetwork:
+
+class CoreNetwork:
     """Delays, loses, repeats and reorders messages, and cuts links in one or both directions."""
 
     def __init__(self, rng: random.Random, faults: Faults):
@@ -85,7 +87,7 @@ class SimNetwork:
 class SimMember:
     """The host of one core. It carries out Readys with a slow disk, and its storage applies at its own pace."""
 
-    def __init__(self, cluster: SimCluster, config: RaftConfig, founders: ConfState):
+    def __init__(self, cluster: CoreCluster, config: RaftConfig, founders: ConfState):
         self.cluster = cluster
         self.config = config
         self.disk = SimDisk(founders)
@@ -184,14 +186,14 @@ class SimMember:
             self.reads[ctx] = self.cluster.ledger.committed_index
 
 
-class SimCluster:
+class CoreCluster:
     """The members, their network, the clock, and the checks of the invariants."""
 
     def __init__(self, seed: int, founders: int, spares: int, faults: Faults, config: RaftConfig | None = None):
         self.rng = random.Random(seed)
         self.faults = faults
-        self.network = SimNetwork(self.rng, faults)
-        self.ledger = invariants.Ledger()
+        self.network = CoreNetwork(self.rng, faults)
+        self.ledger = invariants.CoreLedger()
         self.now = 0
         self.events = 0
         self._number = 0
@@ -421,3 +423,31 @@ class SimCluster:
             return all(m.applied_index >= goal and m.core.leader_id == leader.id for m in members)
 
         return self.run(has_converged, time_max)
+
+
+def run_seed(seed: int, kinds: tuple[str, ...] = ()) -> CoreCluster:
+    """One run. Its faults and settings are drawn from the seed too, so that runs differ.
+
+    Each run uses only some kinds of faults, so that no kind always hides another.
+    """
+    rng = random.Random(seed)
+    drawn = tuple(rng.sample(FAULT_KINDS, rng.randint(2, len(FAULT_KINDS))))
+    faults = replace(Faults.drawn(rng), kinds=kinds or drawn)
+    config = RaftConfig(
+        id=1,
+        election_ticks=rng.choice([5, 10]),
+        pre_vote=rng.random() < 0.8,
+        append_bytes_max=rng.choice([8, 64, 1 << 20]),
+        inflight_appends_max=rng.choice([1, 2, 8]),
+        inflight_bytes_max=random.Random(f"{seed} window").choice([8, 64, 4 << 20]),
+        apply_bytes_max=rng.choice([8, 1 << 20]),
+        read_rounds_max=rng.choice([1, 2]),
+    )
+    cluster = CoreCluster(seed, rng.choice([1, 3, 3, 5]), rng.choice([0, 2]), faults, config)
+    cluster.run(lambda: False, 100 * TICK)
+    cluster.ledger.check_logs_match(cluster.members)
+    cluster.calm()
+    converged = cluster.converges(300 * TICK)
+    cluster.ledger.check_logs_match(cluster.members)
+    assert converged, "no progress after all faults ended"
+    return cluster

@@ -13,7 +13,7 @@ from harness.chaos.starts import PASSING, STARTED_AFTER_S, Starts
 SENTENCE = "quorate: cannot write to data directory /d: No space left on device"
 
 
-class Process:
+class KillableProcess:
     returncode = None
 
     def poll(self):
@@ -27,14 +27,14 @@ class KillableNode:
     name, began = "m0", 0.0
 
     def __init__(self):
-        self.process, self.busy, self.starts = Process(), asyncio.Lock(), Starts()
+        self.process, self.busy, self.starts = KillableProcess(), asyncio.Lock(), Starts()
         self.stopped_by, self.locked_at_start = [], []
 
     def kill(self):
         self.process.kill()
 
     def start(self):
-        self.process = Process()
+        self.process = KillableProcess()
         self.locked_at_start.append(self.busy.locked())
 
     def log_tail(self):

@@ -83,11 +83,6 @@ def write_twice(ops: list[Operation], log: list[Change]) -> None:
     log.append(Change(log[-1].revision + 1, b"k0", ops[first(ops, Kind.PUT)].value))
 
 
-def write_what_was_refused(ops: list[Operation], log: list[Change]) -> None:
-    number = first(ops, Kind.PUT)
-    ops[number] = ops[number]._replace(fate=Fate.REFUSED)
-
-
 def read_stale(ops: list[Operation], log: list[Change]) -> None:
     """The answer is correct for its revision, but the revision is too old for the time of the read."""
     number = first(ops, Kind.GET)
@@ -95,37 +90,6 @@ def read_stale(ops: list[Operation], log: list[Change]) -> None:
     ops[number] = ops[number]._replace(
         key=old.key, revision=old.revision, seen_value=old.seen_value, seen_mod_revision=old.seen_mod_revision
     )
-
-
-def read_from_the_future(ops: list[Operation], log: list[Change]) -> None:
-    number = first(ops, Kind.GET)
-    ops[number] = ops[number]._replace(revision=log[-1].revision + 1)
-
-
-def read_a_wrong_value(ops: list[Operation], log: list[Change]) -> None:
-    number = first(ops, Kind.GET)
-    ops[number] = ops[number]._replace(seen_value=b"never")
-
-
-def swap_wrongly(ops: list[Operation], log: list[Change]) -> None:
-    number = first(ops, Kind.CAS, succeeded=True)
-    ops[number] = ops[number]._replace(expected=ops[number].expected + 1)
-
-
-def refuse_a_swap_that_held(ops: list[Operation], log: list[Change]) -> None:
-    number = first(ops, Kind.CAS, succeeded=False)
-    ops[number] = ops[number]._replace(expected=ops[number].seen_mod_revision)
-
-
-def delete_twice(ops: list[Operation], log: list[Change]) -> None:
-    number = first(ops, Kind.DELETE, succeeded=True)
-    ops[number] = ops[number]._replace(succeeded=False)
-
-
-def order_a_write_before_the_past(ops: list[Operation], log: list[Change]) -> None:
-    """Move an acknowledged write to a time far behind later revisions."""
-    number = first(ops, Kind.PUT)
-    ops[number] = ops[number]._replace(invoked_ns=10**9, returned_ns=10**9 + 1)
 
 
 def go_back_on_a_connection(ops: list[Operation], log: list[Change]) -> None:
@@ -142,11 +106,7 @@ def delete_what_nobody_deleted(ops: list[Operation], log: list[Change]) -> None:
         log.append(Change(log[-1].revision + 1, b"k0", None))
 
 
-PLANTS = [
-    lose_a_write, make_a_hole, write_twice, write_what_was_refused, read_stale, read_from_the_future,
-    read_a_wrong_value, swap_wrongly, refuse_a_swap_that_held, delete_twice, order_a_write_before_the_past,
-    go_back_on_a_connection, delete_what_nobody_deleted,
-]  # fmt: skip
+PLANTS = [lose_a_write, make_a_hole, write_twice, read_stale, go_back_on_a_connection, delete_what_nobody_deleted]
 
 
 @pytest.mark.parametrize("plant", PLANTS)
@@ -155,6 +115,28 @@ def test_a_planted_violation_is_found(plant: object, seed: int) -> None:
     assert callable(plant)
     operations, log = lawful(seed, 600)
     plant(operations, log)
+    assert [] != check(operations, log)
+
+
+# The kind of an acknowledged operation, whether it succeeded, and its wrong fields, given it and the last revision.
+WRONG_ANSWERS = {
+    "refused and written": (Kind.PUT, None, lambda op, last: {"fate": Fate.REFUSED}),
+    "written before its time": (Kind.PUT, None, lambda op, last: {"invoked_ns": 10**9, "returned_ns": 10**9 + 1}),
+    "read from the future": (Kind.GET, None, lambda op, last: {"revision": last + 1}),
+    "read a wrong value": (Kind.GET, None, lambda op, last: {"seen_value": b"never"}),
+    "swapped wrongly": (Kind.CAS, True, lambda op, last: {"expected": op.expected + 1}),
+    "refused a swap that held": (Kind.CAS, False, lambda op, last: {"expected": op.seen_mod_revision}),
+    "deleted twice": (Kind.DELETE, True, lambda op, last: {"succeeded": False}),
+}
+
+
+@pytest.mark.parametrize("name", WRONG_ANSWERS)
+@pytest.mark.parametrize("seed", range(3))
+def test_a_wrong_answer_is_found(name: str, seed: int) -> None:
+    kind, succeeded, wrong = WRONG_ANSWERS[name]
+    operations, log = lawful(seed, 600)
+    number = first(operations, kind, succeeded=succeeded)
+    operations[number] = operations[number]._replace(**wrong(operations[number], log[-1].revision))
     assert [] != check(operations, log)
 
 

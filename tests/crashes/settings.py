@@ -1,7 +1,6 @@
 """The number of disk images and their seed."""
 
 import os
-import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,8 +16,5 @@ MEMORY = Path("/dev/shm")
 @contextmanager
 def scratch() -> Iterator[Path]:
     """A directory in memory, if the system supports that, because each image is read only once."""
-    path = Path(tempfile.mkdtemp(prefix="quorate-images-", dir=MEMORY if MEMORY.is_dir() else None))
-    try:
-        yield path
-    finally:
-        shutil.rmtree(path)
+    with tempfile.TemporaryDirectory(prefix="quorate-images-", dir=MEMORY if MEMORY.is_dir() else None) as path:
+        yield Path(path)

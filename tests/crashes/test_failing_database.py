@@ -105,9 +105,7 @@ class Run:
     def check(self, whole: int) -> None:
         """Check that the files after a crash and after an orderly stop lead to the same state."""
         for path in (self._copy, self.path):
-            member = Member.__new__(Member)
-            member.path, member.quota_bytes, member.term, member.now, member.log = path, None, 3, 1000.0, []
-            member.open()
+            member = Member(path)
             stood_at = member.state.database.marks.applied_index
             assert self.told <= stood_at <= len(self.log), "what was called durable is gone"
             member.close()

@@ -178,11 +178,8 @@ def dump(path: Path) -> dict[str, Any]:
 
 def recovered_dump(path: Path) -> dict[str, Any]:
     """Open and read everything, as a start does. Returns the content or raises DamagedDatabase."""
-    member = Member.__new__(Member)
-    member.path, member.quota_bytes, member.term, member.now, member.log = path, None, 3, 1000.0, []
     try:
-        member.open()
-        member.close()
+        Member(path).close()
         scrub.verify(path)
     except sqlite3.DatabaseError as error:
         if not means_damage(error):

@@ -27,7 +27,7 @@ STEPS = 40
 
 
 @dataclass(frozen=True)
-class Model:
+class Content:
     """The content that the log must have."""
 
     entries: tuple[Entry, ...] = ()  # all entries after the base
@@ -39,7 +39,7 @@ class Model:
     def last_index(self) -> int:
         return self.entries[-1].index if self.entries else self.base
 
-    def appended(self, new: list[Entry], state: HardState) -> Model:
+    def appended(self, new: list[Entry], state: HardState) -> Content:
         kept = tuple(entry for entry in self.entries if not new or entry.index < new[0].index)
         return replace(self, entries=kept + tuple(new), state=state)
 
@@ -62,8 +62,8 @@ class RecordedLog:
         self.quiet = False  # only images after a failure
         member = Member(1, ("http://a:1",), "a")
         self.meta = Meta(1, Membership.founded([member]))
-        self.candidates: list[Model] | None = None  # one of these is on the disk; None if there is no log yet
-        self.model = Model()
+        self.candidates: list[Content] | None = None  # one of these is on the disk; None if there is no log yet
+        self.model = Content()
         self.committed = 0  # entries up to here are never replaced
         self.disk: RecordedDisk
 
@@ -130,7 +130,7 @@ class RecordedLog:
     def snapshot(self, log: Wal) -> None:
         model = self.model
         index, term = model.last_index + self.rng.randint(1, 5), model.state.term
-        self.candidates = [model, Model((), index, term, model.state)]
+        self.candidates = [model, Content((), index, term, model.state)]
         self.committed = index
         self.meta = Meta(1, replace(self.meta.membership, index=index), index, term)
         self.files.write(self.meta)
@@ -166,7 +166,7 @@ class RecordedLog:
             log.abandon()
 
 
-def holds(log: Wal, model: Model) -> bool:
+def holds(log: Wal, model: Content) -> bool:
     """Whether the log has exactly this content. Old entries may be missing."""
     if log.last_index != model.last_index or log.hard_state[:2] != model.state[:2]:
         return False

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from harness.simulation.bugs.planting import Patch, Plant, around, instead_of
+from harness.simulation.raft_cluster import run_seed
 from quorate.consensus.raft import core, election, quorum, replication
 from quorate.consensus.raft.durability import Durability
 from quorate.consensus.raft.log import RaftLog
@@ -29,7 +30,6 @@ from quorate.consensus.raft.messages import (
     VoteResp,
 )
 from quorate.consensus.raft.state import RaftState
-from tests.simulation.raft_runs import run_seed
 
 SEEDS_MAX = 500
 PLANTED: list[tuple[Plant, tuple[str, ...]]] = []
@@ -78,10 +78,8 @@ def confirms_reads_without_asking(original: Any, state: RaftState) -> None:
 
 @planted()
 def accepts_any_late_answer_as_confirmation(patch: Patch) -> None:
-    original = replication.on_heartbeat_ack
-
     def on_heartbeat_ack(state: RaftState, message: HeartbeatAck) -> None:
-        original(state, message._replace(read_seq=state.read_rounds.seq))
+        replication.on_heartbeat_ack(state, message._replace(read_seq=state.read_rounds.seq))
 
     patch.setitem(core._STEPS, HeartbeatAck, on_heartbeat_ack)
 
@@ -126,10 +124,8 @@ def replaces_entries_that_are_equal(log: RaftLog, entries: Sequence[Entry]) -> S
 
 @planted()
 def commits_entries_that_it_has_not_compared(patch: Patch) -> None:
-    original = replication.on_append
-
     def on_append(state: RaftState, message: Any) -> None:
-        original(state, message)
+        replication.on_append(state, message)
         state.advance_commit(min(message.commit, state.log.last_index))
 
     patch.setitem(core._STEPS, Append, on_append)

@@ -5,7 +5,7 @@
 
 import pytest
 
-from tests.simulation.raft_runs import run_seed
+from harness.simulation.raft_cluster import run_seed
 
 SEEDS = range(100)
 

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from harness.chaos.calls import AsyncCaller
 from harness.chaos.clients.crowd import ChaosClient, Crowd
-from harness.chaos.cluster import Member
+from harness.chaos.cluster import ChaosNode
 from harness.checking.abandoned import CONFIRM_S, Abandoned
 from harness.checking.calls import Action, put
 from harness.checking.client import FailedCall
@@ -37,7 +37,7 @@ class Registers(ChaosClient):
     """Uses the first of its members, and the next one if that cannot be reached."""
 
     def __init__(
-        self, crowd: Crowd, number: int, places: Sequence[tuple[Member, AsyncCaller]], timeout_s: float
+        self, crowd: Crowd, number: int, places: Sequence[tuple[ChaosNode, AsyncCaller]], timeout_s: float
     ) -> None:
         super().__init__(crowd, number, places[0][1])
         self.timeout_s = timeout_s

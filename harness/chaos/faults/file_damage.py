@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from harness.chaos.cluster import ChaosCluster, Member, until_ready
+from harness.chaos.cluster import ChaosCluster, ChaosNode, until_ready
 from harness.chaos.faults.registry import NotNow, fault, renewing
 from quorate.proto import rpc_pb2
 
@@ -139,7 +139,7 @@ def replace_folders(source: Path, target: Path, folders: tuple[str, ...]) -> Non
 
 
 @asynccontextmanager
-async def _switched_off(node: Member, is_killed: bool = True) -> AsyncIterator[None]:
+async def _switched_off(node: ChaosNode, is_killed: bool = True) -> AsyncIterator[None]:
     async with node.busy:
         await asyncio.to_thread(node.kill if is_killed else node.stop)
         try:
@@ -158,7 +158,7 @@ fault("bits of the database turn under a running member", _three)(partial(damage
 
 
 @asynccontextmanager
-async def _healing(cluster: ChaosCluster, dice: random.Random) -> AsyncIterator[Member]:
+async def _healing(cluster: ChaosCluster, dice: random.Random) -> AsyncIterator[ChaosNode]:
     """A victim that may end with an error. After the block, wait until it votes and reports no damage."""
     async with renewing(cluster, dice) as node:
         node.may_trace = True
@@ -171,7 +171,7 @@ async def _healing(cluster: ChaosCluster, dice: random.Random) -> AsyncIterator[
             cluster.note(f"{node.name} has healed, {asyncio.get_running_loop().time() - began:.1f} s later")
 
 
-async def _is_healed(cluster: ChaosCluster, node: Member) -> bool:
+async def _is_healed(cluster: ChaosCluster, node: ChaosNode) -> bool:
     status = await cluster.status(node)
     if status is None or any(error.startswith("quorate:") for error in status.errors):
         return False

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.faults import machines, maintenance
 from harness.chaos.faults.processes import down
 from harness.chaos.faults.registry import NotNow, fault, renewing
@@ -37,20 +37,20 @@ REMOVED: Final = Step("removed the lost member", 0.05)
 ADDED: Final = Step("added this member as a learner", 0.05)
 CATCHING_UP: Final = Step(ADDED.line, START_S)
 
-Loss = Callable[[ChaosCluster, random.Random, Member, int], Awaitable[None]]  # ends the member with this id
+Loss = Callable[[ChaosCluster, random.Random, ChaosNode, int], Awaitable[None]]  # ends the member with this id
 
 
-async def _removed(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
+async def _removed(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, member: int) -> None:
     await maintenance.remove(cluster, node, member)
     await maintenance.wipe(node)
     node.set_flag("--replace", "")  # a new member whose --replace names nobody is refused, and told to drop the flag
 
 
-async def _wiped(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
+async def _wiped(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, member: int) -> None:
     await maintenance.wipe(node)
 
 
-async def _replaced(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
+async def _replaced(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, member: int) -> None:
     """The successor has another name, another address, or both."""
     await maintenance.wipe(node)
     node.set_flag("--replace", dice.choice((node.flag("--name"), f"{member:x}")))
@@ -93,7 +93,7 @@ async def join(way: str, cluster: ChaosCluster, dice: random.Random, seconds: fl
             cluster.note(f"{node.name} has joined")
 
 
-async def _kill_at(cluster: ChaosCluster, dice: random.Random, node: Member, step: Step, logged: int) -> None:
+async def _kill_at(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, step: Step, logged: int) -> None:
     """Kill the node or cut its power, and start it again. `logged` is the size of its log before it began to join."""
     with node.log_path.open(errors="replace") as log:
         log.seek(logged)
@@ -109,7 +109,7 @@ async def _kill_at(cluster: ChaosCluster, dice: random.Random, node: Member, ste
             await down(cluster, node, 0.0, "kill")
 
 
-async def _has_joined(cluster: ChaosCluster, node: Member, old: int) -> bool:
+async def _has_joined(cluster: ChaosCluster, node: ChaosNode, old: int) -> bool:
     """Whether the node votes with a new id, and has ended its promotion."""
     own = await maintenance.listed(cluster, node)
     if own is None or own.ID == old:

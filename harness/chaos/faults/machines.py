@@ -15,7 +15,7 @@ from typing import Final
 
 import grpc
 
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.disks import why_no_disks
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, victim
 from harness.nodes.cluster import Service, service_pids
@@ -42,7 +42,7 @@ async def power_failure_of_one(cluster: ChaosCluster, dice: random.Random, secon
     await lose_power(cluster, [anyone_free(cluster, dice)], seconds)
 
 
-async def lose_power(cluster: ChaosCluster, nodes: list[Member], seconds: float) -> None:
+async def lose_power(cluster: ChaosCluster, nodes: list[ChaosNode], seconds: float) -> None:
     async with AsyncExitStack() as stack:
         for node in nodes:
             await stack.enter_async_context(node.busy)
@@ -202,7 +202,7 @@ async def monotonic_clock(cluster: ChaosCluster, dice: random.Random, seconds: f
     await restart_as(cluster, node, product, f"monotonic +{jump_s} s")
 
 
-async def restart_as(cluster: ChaosCluster, node: Member, product: Product, what: str) -> None:
+async def restart_as(cluster: ChaosCluster, node: ChaosNode, product: Product, what: str) -> None:
     """Kill the node and start it as this product. `what` describes its clock."""
     async with node.busy:
         cluster.note(f"restart {node.name} with its clock at {what}")

@@ -12,7 +12,7 @@ import grpc
 from google.protobuf.message import Message
 
 from harness.callers.rpc import refusal
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.faults.registry import NotNow, fault, renewing, several
 from quorate.proto import rpc_pb2
 
@@ -88,7 +88,7 @@ async def replace_member(cluster: ChaosCluster, dice: random.Random, seconds: fl
             await _replace(cluster, dice, node)
 
 
-async def _replace(cluster: ChaosCluster, dice: random.Random, node: Member) -> None:
+async def _replace(cluster: ChaosCluster, dice: random.Random, node: ChaosNode) -> None:
     async with node.busy:
         old = await listed(cluster, node)
         if old is None:
@@ -105,13 +105,13 @@ async def _replace(cluster: ChaosCluster, dice: random.Random, node: Member) -> 
         await promote(cluster, node, added)
 
 
-async def listed(cluster: ChaosCluster, node: Member) -> rpc_pb2.Member | None:
+async def listed(cluster: ChaosCluster, node: ChaosNode) -> rpc_pb2.Member | None:
     """The member at the peer URL of the node; None if the others list none, or have no quorum."""
     members = await cluster.members(cluster.others(node))
     return next((member for member in members or () if list(member.peerURLs) == [cluster.peer_url(node)]), None)
 
 
-async def remove(cluster: ChaosCluster, node: Member, member: int) -> None:
+async def remove(cluster: ChaosCluster, node: ChaosNode, member: int) -> None:
     """Repeat the request until the member is removed. A request without an answer may have been carried out."""
     others = cluster.others(node)
     cluster.note(f"remove {node.name} ({member:x})")
@@ -121,7 +121,7 @@ async def remove(cluster: ChaosCluster, node: Member, member: int) -> None:
             return
 
 
-async def wipe(node: Member) -> None:
+async def wipe(node: ChaosNode) -> None:
     """Kill the node and delete its data. The caller holds its lock."""
     await asyncio.to_thread(node.kill)
     await asyncio.to_thread(node.remove_sockets)
@@ -130,7 +130,7 @@ async def wipe(node: Member) -> None:
         await asyncio.to_thread(node.disk.sync)  # a power cut would bring the old member back
 
 
-async def promote(cluster: ChaosCluster, node: Member, member: int) -> None:
+async def promote(cluster: ChaosCluster, node: ChaosNode, member: int) -> None:
     others = cluster.others(node)
     request = rpc_pb2.MemberPromoteRequest(ID=member)
     while not await _until_done(cluster, others, request):
@@ -139,7 +139,7 @@ async def promote(cluster: ChaosCluster, node: Member, member: int) -> None:
             return  # it votes already, or it was removed
 
 
-async def _add(cluster: ChaosCluster, others: list[Member], url: str, learner: bool) -> int:
+async def _add(cluster: ChaosCluster, others: list[ChaosNode], url: str, learner: bool) -> int:
     """Repeat the request until the member is added. Returns its id."""
     request = rpc_pb2.MemberAddRequest(peerURLs=[url], isLearner=learner)
     while True:
@@ -152,7 +152,7 @@ async def _add(cluster: ChaosCluster, others: list[Member], url: str, learner: b
             await asyncio.sleep(0.3)
 
 
-async def _until_done(cluster: ChaosCluster, nodes: list[Member], request: Message) -> bool:
+async def _until_done(cluster: ChaosCluster, nodes: list[ChaosNode], request: Message) -> bool:
     """Ask one node after the other, for some rounds. Whether one of them accepted."""
     for _ in range(5):
         for node in nodes:
@@ -162,7 +162,7 @@ async def _until_done(cluster: ChaosCluster, nodes: list[Member], request: Messa
     return False
 
 
-async def _asked(cluster: ChaosCluster, node: Member, request: Message, timeout_s: float = CALL_S_MAX) -> Any:
+async def _asked(cluster: ChaosCluster, node: ChaosNode, request: Message, timeout_s: float = CALL_S_MAX) -> Any:
     """The answer, or None after an error, which is noted."""
     try:
         return await cluster.call(node, request, timeout_s)

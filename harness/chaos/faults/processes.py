@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from functools import partial
 
-from harness.chaos.cluster import ChaosCluster, Member, until_ready
+from harness.chaos.cluster import ChaosCluster, ChaosNode, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, several, victim
 from harness.nodes.cluster import SERVICES, Service, service_pids
 from quorate.testing import members
@@ -21,7 +21,7 @@ RESTARTED_WITHIN_S = 40.0  # a node restarts a paused service after about 16 s; 
 HANG_KILL = "service hangs; killing it"
 
 
-def unexplained_kills(node: Member) -> Iterator[str]:
+def unexplained_kills(node: ChaosNode) -> Iterator[str]:
     """The log lines in which the node killed a service that no fault had paused alone."""
     for line in node.log_path.read_text(errors="replace").splitlines():
         if HANG_KILL in line and json.loads(line[line.index("{") :])["pid"] not in node.paused_pids:
@@ -47,14 +47,14 @@ async def pause_service(service: Service, cluster: ChaosCluster, dice: random.Ra
         cluster.late(f"{service} of {node.name} stood still for {seconds:.0f} s and was not restarted")
 
 
-async def _pause(cluster: ChaosCluster, node: Member, pids: list[int], what: str, seconds: float) -> None:
+async def _pause(cluster: ChaosCluster, node: ChaosNode, pids: list[int], what: str, seconds: float) -> None:
     cluster.note(f"pause {what} of {node.name}")
     with node.in_trouble("pause"):
         await _hold(node, pids, seconds)
     cluster.note(f"continue {what} of {node.name}")
 
 
-async def _hold(node: Member, pids: list[int], seconds: float) -> None:
+async def _hold(node: ChaosNode, pids: list[int], seconds: float) -> None:
     send_signal(pids, signal.SIGSTOP)
     try:
         await asyncio.sleep(seconds)
@@ -111,7 +111,7 @@ async def kill_supervisor(cluster: ChaosCluster, dice: random.Random, seconds: f
         node.stopped_by.remove("kill supervisor")
 
 
-async def down(cluster: ChaosCluster, node: Member, seconds: float, how: str) -> None:
+async def down(cluster: ChaosCluster, node: ChaosNode, seconds: float, how: str) -> None:
     """Keep a node down for a while. The caller holds its lock."""
     cluster.note(f"{how} {node.name}")
     if how == "stop":

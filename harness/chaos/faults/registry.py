@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Final
 
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 
 Act = Callable[[ChaosCluster, random.Random, float], Awaitable[None]]
 Need = Callable[[ChaosCluster], str]  # reason why the fault is impossible here; empty if it is possible
@@ -19,7 +19,7 @@ class NotNow(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class FaultKind:
     """One kind of fault. `act` gets its own random generator and its duration in seconds."""
 
     name: str
@@ -28,7 +28,7 @@ class Fault:
     weight: int
 
 
-FAULTS: Final[dict[str, Fault]] = {}
+FAULTS: Final[dict[str, FaultKind]] = {}
 
 
 def fault(name: str, need: Need = lambda _: "", weight: int = 1) -> Callable[[Act], Act]:
@@ -36,7 +36,7 @@ def fault(name: str, need: Need = lambda _: "", weight: int = 1) -> Callable[[Ac
 
     def enter(act: Act) -> Act:
         assert name not in FAULTS
-        FAULTS[name] = Fault(name, act, need, weight)
+        FAULTS[name] = FaultKind(name, act, need, weight)
         return act
 
     return enter
@@ -47,13 +47,13 @@ def several(cluster: ChaosCluster) -> str:
     return "" if len(cluster.nodes) > 1 else "there is one node"
 
 
-async def victim(cluster: ChaosCluster, dice: random.Random) -> Member:
+async def victim(cluster: ChaosCluster, dice: random.Random) -> ChaosNode:
     """The leader half of the time, else a random member."""
     leader = await cluster.leader(1.0) if dice.random() < 0.5 else None
     return leader or dice.choice(cluster.nodes)
 
 
-def anyone_free(cluster: ChaosCluster, dice: random.Random) -> Member:
+def anyone_free(cluster: ChaosCluster, dice: random.Random) -> ChaosNode:
     """A random node that no other fault is stopping or starting."""
     free = [node for node in cluster.nodes if not node.busy.locked()]
     if not free:
@@ -62,7 +62,7 @@ def anyone_free(cluster: ChaosCluster, dice: random.Random) -> Member:
 
 
 @asynccontextmanager
-async def renewing(cluster: ChaosCluster, dice: random.Random) -> AsyncIterator[Member]:
+async def renewing(cluster: ChaosCluster, dice: random.Random) -> AsyncIterator[ChaosNode]:
     """A free node that may lose its data during the block. Only one node at a time may."""
     if cluster.renewal.locked():
         raise NotNow

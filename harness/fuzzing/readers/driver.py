@@ -142,7 +142,7 @@ class QuietLoop:
     remove_reader = call_at = call_later = call_soon = add_reader
 
 
-class World:
+class FuzzedMember:
     """One member: the surroundings of its driver, and the state of storage."""
 
     def __init__(self, directory: Path) -> None:
@@ -283,7 +283,7 @@ def run(data: bytes) -> bool:
     count = dropped = 0
     while count == 0 or (not octets.is_empty and count < ACTIONS_MAX):
         scratch.clear()
-        member = World(scratch.directory())
+        member = FuzzedMember(scratch.directory())
         try:
             if is_led:
                 lead(member)
@@ -303,7 +303,7 @@ def run(data: bytes) -> bool:
     return not dropped
 
 
-def check_mark(member: World) -> None:
+def check_mark(member: FuzzedMember) -> None:
     """Check that the next start finds the mark."""
     try:
         loss_mark.check_mark(member.directory)
@@ -312,7 +312,7 @@ def check_mark(member: World) -> None:
     raise AssertionError("the log that lost entries has no mark")
 
 
-def lead(member: World) -> None:
+def lead(member: FuzzedMember) -> None:
     """Get the member elected."""
     core = member.driver.core
     core.campaign()
@@ -324,7 +324,7 @@ def lead(member: World) -> None:
     member.turn()
 
 
-def act(octets: Octets, member: World) -> None:
+def act(octets: Octets, member: FuzzedMember) -> None:
     """One random action, usually a message from a peer."""
     driver = member.driver
     match octets.number() % 16:

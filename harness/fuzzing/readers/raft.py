@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from harness.fuzzing.octets import Octets
+from harness.simulation.raft_disk import SimDisk
 from quorate.consensus.log import wal_format
 from quorate.consensus.log.wal_format import Base
 from quorate.consensus.peers import frames
@@ -24,7 +25,6 @@ from quorate.consensus.raft.messages import (
     ConfState,
     Entry,
     EntryKind,
-    HardState,
     ImpossibleMessage,
     LostEntries,
     Message,
@@ -53,22 +53,18 @@ CHANGES: Final = (
 )
 
 
-class Member:
+class FuzzedCore:
     """A core, its disk, and the state that must not change there."""
 
     def __init__(self, is_alone: bool) -> None:
-        conf = ConfState((OWN,)) if is_alone else ConfState((OWN, *PEERS))
-        self.first_conf = conf
-        self.hard_state = HardState()
-        self.entries: list[Entry] = []
-        self.base = (0, 0, conf)  # index, term and configuration before the first entry
+        self.disk = SimDisk(ConfState((OWN,) if is_alone else (OWN, *PEERS)))
         self.handed: dict[int, Entry] = {}
         self.delivered_index = 0
-        self.taken = self.dropped = 0
+        self.dropped = 0
         self.core = self._start()
 
     def _start(self) -> RaftCore:
-        index, term, conf = self.base
+        index, term, conf = self.disk.base
         return RaftCore(
             RaftConfig(
                 id=OWN,
@@ -78,18 +74,18 @@ class Member:
                 apply_lag_entries_max=UNCOMMITTED_MAX,
             ),
             random.Random(1),
-            hard_state=self.hard_state,
+            hard_state=self.disk.hard_state,
             conf_state=conf,
             base_index=index,
             base_term=term,
-            entries=self.entries,
+            entries=self.disk.log,
             applied_index=index,
         )
 
     def restart(self) -> None:
         """Restart from the disk, as after a crash."""
         self.core = self._start()
-        self.delivered_index = self.base[0]
+        self.delivered_index = self.disk.base.index
 
     def receive(self, message: Message) -> None:
         """Receive a message from a peer."""
@@ -97,7 +93,6 @@ class Member:
         before = core.term, core.commit_index, core.last_index
         try:
             core.step(message)
-            self.taken += 1
         except ImpossibleMessage:
             self.dropped += 1
             assert (core.commit_index, core.last_index) == before[1:], "a refused message changed something"
@@ -117,9 +112,10 @@ class Member:
             for message in ready.messages:
                 frames.encode(1, message)
             if ready.hard_state is not None:
-                old, self.hard_state = self.hard_state, ready.hard_state
+                old = self.disk.hard_state
                 assert ready.hard_state.term >= old.term
                 assert ready.hard_state.term > old.term or old.vote in (0, ready.hard_state.vote), "voted twice"
+                self.disk.hard_state = ready.hard_state
             if ready.must_sync:
                 self._write(ready)
                 core.on_persisted(ready.number)
@@ -133,26 +129,25 @@ class Member:
 
     def _write(self, ready: raft.Ready) -> None:
         if ready.snapshot is not None:
-            index, term, conf = ready.snapshot
-            assert index > self.delivered_index, "a snapshot took applied entries back"
-            self.base, self.entries, self.delivered_index = (index, term, conf), [], index
-        if ready.entries:
-            del self.entries[ready.entries[0].index - self.base[0] - 1 :]
-            assert ready.entries[0].index == self.base[0] + len(self.entries) + 1
-            self.entries += ready.entries
+            assert ready.snapshot.index > self.delivered_index, "a snapshot took applied entries back"
+            self.delivered_index = ready.snapshot.index
+        self.disk.pending.append(ready)
+        self.disk.finish_write()
         base = Base(max(ready.entries[0].index - 1, 0) if ready.entries else 0, 0, 0)
-        wal_format.encode_batch(1, 1, base, ready.entries, self.hard_state)
+        wal_format.encode_batch(1, 1, base, ready.entries, self.disk.hard_state)
 
     def _check(self) -> None:
         core = self.core
         state = core._state
-        terms = [entry.term for entry in self.entries]
+        terms = [entry.term for entry in self.disk.log]
         assert terms == sorted(terms), "terms decrease along the log"
         assert core.applied_index <= core.commit_index <= core.last_index <= raft.INDEX_MAX + ACTIONS_MAX * 10
         assert core.term <= raft.TERM_MAX
         for index, entry in self.handed.items():
-            if self.base[0] < index:
-                assert self.entries[index - self.base[0] - 1] == entry, "a committed entry is gone from the disk"
+            if self.disk.base.index < index:
+                assert self.disk.log[index - self.disk.base.index - 1] == entry, (
+                    "a committed entry is gone from the disk"
+                )
         assert len(state.read_rounds) <= READS_MAX
         assert len(state.votes) <= 8
         assert not state.messages
@@ -183,7 +178,7 @@ def run(data: bytes) -> bool:
     """Run actions. The invariants are checked after each of them."""
     octets = Octets(data)
     start = octets.number() % 3
-    member = Member(is_alone=start == 2)
+    member = FuzzedCore(is_alone=start == 2)
     if start == 1:
         lead(member)
     count = 0
@@ -196,7 +191,7 @@ def run(data: bytes) -> bool:
     return not member.dropped
 
 
-def lead(member: Member) -> None:
+def lead(member: FuzzedCore) -> None:
     """Get the core elected."""
     core = member.core
     core.campaign()
@@ -210,7 +205,7 @@ def lead(member: Member) -> None:
     member.settle()
 
 
-def act(octets: Octets, member: Member) -> None:
+def act(octets: Octets, member: FuzzedCore) -> None:
     """One random action, usually a message from a peer."""
     core = member.core
     match octets.number() % 16:
