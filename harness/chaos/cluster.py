@@ -21,11 +21,10 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from google.protobuf.message import Message
 
-from harness.chaos.calls import AsyncCaller
+from harness.chaos.calls import AsyncCaller, User
 from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.links import Network
 from harness.chaos.starts import PASSING, Situation, Starts
-from harness.chaos.users import User
 from harness.chaos.verdicts import Late
 from harness.nodes import processes, servers
 from harness.nodes.servers import Node

@@ -7,14 +7,12 @@ import pickle
 import sqlite3
 import time
 from collections import Counter
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
 from harness.chaos.clients.workload import Clients
 from harness.chaos.cluster import ChaosCluster
-from harness.checking.client import Histories
 from harness.checking.history import Fate
 from harness.nodes import servers
 
@@ -22,36 +20,22 @@ FIGURES: Final = Path("build") / "chaos" / "figures.jsonl"
 FINDINGS_MAX: Final = 20
 
 
-@dataclass(slots=True)
 class Record:
-    """The record of one run."""
+    """The record of one run that had faults for `seconds` and `lasted` longer."""
 
-    seed: int
-    size: int
-    seconds: float
-    lasted: float
-    history: Histories
-    faults: Counter[str]
-    failures: dict[str, int]
-    knobs: dict[str, tuple[str, ...]]
-    notes: list[str]
-    findings: list[str]
-    directory: Path
-    served: int
-    rounds_served: int
-    more: str = ""  # further options of the run
-    judged_s: float = 0.0
-
-    @classmethod
-    def made(
-        cls, cluster: ChaosCluster, clients: Clients, faults: Counter[str], seconds: float, lasted: float
-    ) -> Record:
-        history = clients.histories()
-        history.compacted = cluster.compacted
-        return cls(
-            cluster.seed, len(cluster.nodes), seconds, lasted, history, faults, clients.crowd.failures, cluster.knobs,
-            cluster.notes, list(cluster.findings), cluster.directory, clients.crowd.done, cluster.rounds_served,
-        )  # fmt: skip
+    def __init__(self, cluster: ChaosCluster, clients: Clients, faults: Counter[str], seconds: float, lasted: float):
+        self.history = clients.histories()
+        self.history.compacted = cluster.compacted
+        self.findings = cluster.findings  # the same list: with a finding, the cluster keeps its directory
+        self.directory = cluster.directory
+        self.failures = clients.crowd.failures
+        self.more = ""  # further options of the run
+        self._cluster = cluster
+        self._served = clients.crowd.done
+        self._faults = faults
+        self._seconds = seconds
+        self._lasted = lasted
+        self._judged_s = 0.0
 
     def judge(self) -> None:
         """Apply all rules. On a finding, keep all files."""
@@ -60,17 +44,17 @@ class Record:
             self.findings.append(violation)
             if len(self.findings) >= FINDINGS_MAX:
                 break
-        self.judged_s = time.monotonic() - began
+        self._judged_s = time.monotonic() - began
         if self.findings:
             (self.directory / "history.pickle").write_bytes(pickle.dumps(self.history))
-            (self.directory / "notes.txt").write_text("\n".join(self.notes) + "\n")
+            (self.directory / "notes.txt").write_text("\n".join(self._cluster.notes) + "\n")
             (self.directory / "findings.txt").write_text("\n".join(self.findings) + "\n")
 
     @property
     def replay(self) -> str:
         """The command that replays the same plan."""
-        more = f" MORE='{self.more}'" if self.more else ""
-        return f"make chaos SEED={self.seed} SECONDS={self.seconds:g} NODES={self.size} RUNS=1{more}"
+        seed, size, more = self._cluster.seed, len(self._cluster.nodes), f" MORE='{self.more}'" if self.more else ""
+        return f"make chaos SEED={seed} SECONDS={self._seconds:g} NODES={size} RUNS=1{more}"
 
     def figures(self) -> dict[str, object]:
         """Figures that can be summed over many runs."""
@@ -80,12 +64,12 @@ class Record:
             "at": datetime.now(UTC).isoformat(timespec="seconds"),
             "commit": servers.quorate().version,
             "sqlite": sqlite3.sqlite_version,
-            "seed": self.seed,
-            "nodes": self.size,
-            "seconds": round(self.lasted, 1),
+            "seed": self._cluster.seed,
+            "nodes": len(self._cluster.nodes),
+            "seconds": round(self._lasted, 1),
             "operations": len(history.operations) + len(history.txns),
-            "served_per_s": round(self.served / self.lasted),
-            "rounds_served": self.rounds_served,
+            "served_per_s": round(self._served / self._lasted),
+            "rounds_served": self._cluster.rounds_served,
             "options": self.more,
             "unknown": fates[Fate.UNKNOWN.name],
             "abandoned": len(history.abandoned),
@@ -96,8 +80,8 @@ class Record:
             "locks": len(history.holdings),
             "rights": len(history.grants),
             "visits": len(history.visits),
-            "faults": dict(sorted(self.faults.items())),
-            "judged_s": round(self.judged_s, 2),
+            "faults": dict(sorted(self._faults.items())),
+            "judged_s": round(self._judged_s, 2),
             "findings": self.findings[:3],
         }
 

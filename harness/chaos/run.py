@@ -77,13 +77,11 @@ async def run(
         if earlier is None:  # earlier versions have no continuous backup
             await backups.check(cluster, joined(clients.collectors)[0])
         _judge_failures(cluster, clients, swaps.ERRORS_OF_ETCD if earlier and earlier.is_etcd else ())
-        record = Record.made(cluster, clients, faults, seconds, lasted)
+        record = Record(cluster, clients, faults, seconds, lasted)
         record.history.is_of_one_version = earlier is None
         for caller in clients.callers:
             await caller.close()
         await asyncio.to_thread(record.judge)
-        if record.findings:
-            cluster.findings = record.findings  # so that the directory is kept
         return record
 
 

@@ -20,8 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from harness.checking.history import Change, Fate, Kind, Operation, Txn
-from harness.checking.model import Model
+from harness.checking.history import Change, Fate, Kind, Model, Operation, Txn
 from harness.checking.transactions import check_transactions, effects
 
 VIOLATIONS_MAX = 20  # the first ones explain the rest

@@ -11,8 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from harness.checking.history import Change, Fate
-from harness.checking.model import Model
+from harness.checking.history import Change, Fate, Model
 
 
 class Renewal(NamedTuple):

@@ -6,6 +6,7 @@ import itertools
 import random
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
@@ -35,7 +36,7 @@ class ClientThread(threading.Thread):
         super().__init__(name=f"client {number}", daemon=True)
         self.number = number
         self.operations: list[Operation] = []
-        self.failures: dict[str, int] = {}
+        self.failures = Counter[str]()
         self._dice = random.Random(seed * 1000 + number)
         self._keys = keys
         self._known: dict[bytes, int] = {}
@@ -72,8 +73,7 @@ class ClientThread(threading.Thread):
                     self._at = (self._at + 1) % len(self._endpoints)
             except grpc.RpcError as error:
                 self._at = (self._at + 1) % len(self._endpoints)
-                text = " ".join((self._kind.name, *refusal(error)))
-                self.failures[text] = self.failures.get(text, 0) + 1
+                self.failures[" ".join((self._kind.name, *refusal(error)))] += 1
                 self._stopping.wait(PAUSE_AFTER_FAILURE_S)
         for caller in self._callers:
             caller.channel.close()
@@ -116,11 +116,7 @@ class Traffic:
     @property
     def failures(self) -> dict[str, int]:
         """Number of errors by call and text."""
-        counted: dict[str, int] = {}
-        for client in self.clients:
-            for text, count in client.failures.items():
-                counted[text] = counted.get(text, 0) + count
-        return counted
+        return sum((client.failures.copy() for client in self.clients), Counter[str]())
 
     def reach(self, endpoint: str) -> None:
         """Add an endpoint."""

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from harness.checking.history import Change, Fate, Txn
-from harness.checking.model import Model
+from harness.checking.history import Change, Fate, Model, Txn
 
 
 def check_transactions(txns: Sequence[Txn], log: Sequence[Change]) -> Iterable[str]:

@@ -70,10 +70,8 @@ def tear(txns: list[Txn], log: list[Change]) -> None:
 
 def tear_an_unknown_one(txns: list[Txn], log: list[Change]) -> None:
     number = one(txns)
+    tear(txns, log)
     txns[number] = txns[number]._replace(fate=Fate.UNKNOWN)
-    tear_value = next(value for _, value in txns[number].writes if value is not None)
-    at = next(position for position, change in enumerate(log) if change.value == tear_value)
-    log[at] = log[at]._replace(value=b"lost")
 
 
 def do_what_failed(txns: list[Txn], log: list[Change]) -> None:

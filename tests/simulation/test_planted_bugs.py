@@ -6,6 +6,7 @@ A simulation that never fails proves nothing. Each of these mistakes was made in
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import wraps
 from typing import Any
 
 import pytest
@@ -38,6 +39,11 @@ PLANTED: list[tuple[Plant, tuple[str, ...]]] = []
 def planted(*kinds: str) -> Callable[[Plant], None]:
     """Register a bug. Its runs have only these kinds of faults, if any are named."""
     return lambda plant: PLANTED.append((plant, kinds))
+
+
+def on_message(kind: type) -> Callable[[Callable[..., None]], Plant]:
+    """Make a plant that lets the decorated function handle messages of this kind."""
+    return lambda faulty: wraps(faulty)(lambda patch: patch.setitem(core._STEPS, kind, faulty))
 
 
 @planted()
@@ -77,11 +83,9 @@ def confirms_reads_without_asking(original: Any, state: RaftState) -> None:
 
 
 @planted()
-def accepts_any_late_answer_as_confirmation(patch: Patch) -> None:
-    def on_heartbeat_ack(state: RaftState, message: HeartbeatAck) -> None:
-        replication.on_heartbeat_ack(state, message._replace(read_seq=state.read_rounds.seq))
-
-    patch.setitem(core._STEPS, HeartbeatAck, on_heartbeat_ack)
+@on_message(HeartbeatAck)
+def accepts_any_late_answer_as_confirmation(state: RaftState, message: HeartbeatAck) -> None:
+    replication.on_heartbeat_ack(state, message._replace(read_seq=state.read_rounds.seq))
 
 
 @planted()
@@ -93,13 +97,11 @@ def serves_reads_before_the_no_op_is_committed(original: Any, state: RaftState) 
 
 
 @planted("partition")
-def answers_followers_without_a_quorum(patch: Patch) -> None:
-    def on_read_req(state: RaftState, message: ReadReq) -> None:
-        if state.role is Role.LEADER and state.commit_index >= state.term_start_index:
-            answer = ReadResp(state.id, message.from_id, state.term, message.ctx, state.commit_index)
-            state.messages.append(answer)
-
-    patch.setitem(core._STEPS, ReadReq, on_read_req)
+@on_message(ReadReq)
+def answers_followers_without_a_quorum(state: RaftState, message: ReadReq) -> None:
+    if state.role is Role.LEADER and state.commit_index >= state.term_start_index:
+        answer = ReadResp(state.id, message.from_id, state.term, message.ctx, state.commit_index)
+        state.messages.append(answer)
 
 
 @planted()
@@ -123,12 +125,10 @@ def replaces_entries_that_are_equal(log: RaftLog, entries: Sequence[Entry]) -> S
 
 
 @planted()
-def commits_entries_that_it_has_not_compared(patch: Patch) -> None:
-    def on_append(state: RaftState, message: Any) -> None:
-        replication.on_append(state, message)
-        state.advance_commit(min(message.commit, state.log.last_index))
-
-    patch.setitem(core._STEPS, Append, on_append)
+@on_message(Append)
+def commits_entries_that_it_has_not_compared(state: RaftState, message: Any) -> None:
+    replication.on_append(state, message)
+    state.advance_commit(min(message.commit, state.log.last_index))
 
 
 @planted()
@@ -145,15 +145,13 @@ def ignores_the_old_half_of_a_joint_configuration(patch: Patch) -> None:
 
 
 @planted()
-def installs_old_snapshots(patch: Patch) -> None:
-    def on_install_snapshot(state: RaftState, message: InstallSnapshot) -> None:
-        replication.follow_leader(state, message.from_id)
-        state.commit_index = min(state.commit_index, message.snapshot.index - 1)
-        state.restore(message.snapshot)
-        state.verified_index = message.snapshot.index
-        state.ack_due = True
-
-    patch.setitem(core._STEPS, InstallSnapshot, on_install_snapshot)
+@on_message(InstallSnapshot)
+def installs_old_snapshots(state: RaftState, message: InstallSnapshot) -> None:
+    replication.follow_leader(state, message.from_id)
+    state.commit_index = min(state.commit_index, message.snapshot.index - 1)
+    state.restore(message.snapshot)
+    state.verified_index = message.snapshot.index
+    state.ack_due = True
 
 
 @pytest.mark.parametrize(("plant", "kinds"), PLANTED, ids=lambda value: getattr(value, "__name__", ""))

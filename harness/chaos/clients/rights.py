@@ -8,9 +8,8 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from harness.chaos.calls import AsyncCaller
+from harness.chaos.calls import PASSWORD, Anonymous, AsyncCaller
 from harness.chaos.clients.crowd import ChaosClient, Crowd
-from harness.chaos.users import PASSWORD, Anonymous
 from harness.checking.permissions import administer, visit
 
 WAYS: Final = ("put", "range", "txn")

@@ -30,20 +30,11 @@ class Tenant(ChaosClient):
 
     async def renew(self, lease: int) -> Renewal | None:
         """Renew the lease; None if it has ended."""
-        user = self.caller.user
         try:
-            await user.log_in(self.caller.login, CALL_S)
+            async with self.caller.stream(rpc_pb2.LeaseKeepAliveRequest(ID=lease), CALL_S) as call:
+                invoked, answer = self.now_ns(), await call.read()
         except grpc.RpcError as error:
             raise failure_of(error) from error
-        token, invoked = user.token, self.now_ns()
-        call = self.caller.stream("Lease/LeaseKeepAlive", [rpc_pb2.LeaseKeepAliveRequest(ID=lease)], CALL_S)
-        try:
-            answer = await call.read()
-        except grpc.RpcError as error:
-            user.refused(token, failure_of(error).text)
-            raise failure_of(error) from error
-        finally:
-            call.cancel()
         if answer is grpc.aio.EOF:
             raise FailedCall(Fate.UNKNOWN, "DEADLINE_EXCEEDED", "no answer to a renewal")
         self.crowd.done += 1

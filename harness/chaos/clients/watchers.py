@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import AsyncIterator
 from typing import Final
 
 import grpc
@@ -20,7 +19,6 @@ from harness.checking.watches import Event, Told, Watching
 from quorate.proto import kv_pb2, rpc_pb2
 
 GROWS_OLD_S: Final = (0.5, 8.0)
-LOGIN_S_MAX: Final = 3.0
 BACK_AT_MOST: Final = 300  # revisions
 
 
@@ -56,16 +54,11 @@ class Watcher:
         watch for compaction, else 0.
         """
         told: list[Told] = []
-        start, compacted, ended = 0, 0, asyncio.Event()
+        start = compacted = 0
+        request = rpc_pb2.WatchRequest(create_request=create)
         try:
-            await self._caller.user.log_in(self._caller.login, LOGIN_S_MAX)
-        except grpc.RpcError as error:
-            await self._crowd.failed(*refusal(error))
-            return 0
-        token = self._caller.user.token
-        call = self._caller.stream("Watch/Watch", _one(rpc_pb2.WatchRequest(create_request=create), ended), None)
-        try:
-            async with asyncio.timeout(seconds):
+            async with self._caller.stream(request, None) as call, asyncio.timeout(seconds):
+                token = self._caller.user.token
                 while (answer := await call.read()) is not grpc.aio.EOF:
                     if answer.created and not start:
                         start = create.start_revision or answer.header.revision + 1
@@ -80,11 +73,8 @@ class Watcher:
         except TimeoutError:
             pass
         except grpc.RpcError as error:
-            self._caller.user.refused(token, refusal(error)[1])
             await self._crowd.failed(*refusal(error))
         finally:
-            ended.set()
-            call.cancel()
             if start:
                 name = f"{self.name} #{len(self.done)}"
                 self.done.append(Watching(name, create.key, create.range_end, start, told, compacted))
@@ -151,9 +141,3 @@ def _event(event: kv_pb2.Event, prev_kv: bool) -> Event:
     before = event.prev_kv.mod_revision if prev_kv else -1
     is_create = not deleted and kv.create_revision == kv.mod_revision and kv.version == 1
     return Event(kv.mod_revision, kv.key, None if deleted else kv.value, is_create, before)
-
-
-async def _one(request: rpc_pb2.WatchRequest, ended: asyncio.Event) -> AsyncIterator[rpc_pb2.WatchRequest]:
-    """A request stream with one request that stays open until `ended`."""
-    yield request
-    await ended.wait()

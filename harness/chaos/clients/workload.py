@@ -6,14 +6,13 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import Final
 
-from harness.chaos.calls import AsyncCaller
+from harness.chaos.calls import Anonymous, AsyncCaller, User
 from harness.chaos.clients.crowd import ChaosClient, Crowd
 from harness.chaos.clients.registers import ImpatientWriter, Registers
 from harness.chaos.clients.rights import Administrator, Guest
 from harness.chaos.clients.tenants import LeaseHolder, Locker
 from harness.chaos.clients.watchers import Collector, Watcher, joined
 from harness.chaos.cluster import ChaosCluster
-from harness.chaos.users import Anonymous, User
 from harness.checking.client import Histories
 from harness.checking.permissions import GUEST, WORKER
 

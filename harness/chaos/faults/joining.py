@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
+from harness.chaos.calls import PASSWORD
 from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.faults import machines, maintenance
 from harness.chaos.faults.processes import down
 from harness.chaos.faults.registry import NotNow, fault, renewing
-from harness.chaos.users import PASSWORD
 from quorate.discovery.joining import MARK, SILENCE_S
 
 POLL_S: Final = 0.02

@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from hashlib import blake2b
 
-from harness.checking.history import Fate, Kind
-from harness.checking.model import Model
+from harness.checking.history import Fate, Kind, Model
 from harness.simulation.whole.clients.client import SimClient
 from harness.simulation.whole.clients.keys import Impatient, Keys, Leases, Locks, Sparse, Stale, Transactions
 from harness.simulation.whole.clients.rights import Outsider, SimAdministrator, SimGuest

@@ -68,9 +68,9 @@ class SimWatcher:
         """From time to time, request progress, pause reading, or move to another node."""
         process = self._node.api.process
         pace = self._cluster.plan.pace
-        process.soon(self._rng.randint(20, 2000) * pace * MS, self._something, self._interest)
+        process.soon(self._rng.randint(20, 2000) * pace * MS, self._something)
 
-    def _something(self, interest: Interest | None) -> None:
+    def _something(self) -> None:
         watches = self._node.api.watches
         if watches is None or self._interest is None:
             return
@@ -86,15 +86,15 @@ class SimWatcher:
             self._node.api.on_end.pop(self.number, None)
             self._lost()
             if self._rng.random() < 0.5:
-                self._begin_at_the_compact_revision()
+                self._begin_at(max(1, self._cluster.ledger.compact_revision))  # the oldest possible one (etcd #19179)
             return
         self._plan_something()
 
-    def _begin_at_the_compact_revision(self) -> None:
-        """Start a new watch from the oldest revision that can be watched (etcd #19179)."""
+    def _begin_at(self, revision: int) -> None:
+        """Record the watch so far, and start a new one."""
         self._note()
         self._answers = []
-        self._start = self._next_revision = max(1, self._cluster.ledger.compact_revision)
+        self._start = self._next_revision = revision
 
     def finish(self) -> None:
         """Record the watch at the end of the run."""
@@ -171,9 +171,7 @@ class SimWatcher:
         if interest is not self._interest:
             return
         self._synced = False
-        self._note()
-        self._answers = []
-        self._start = self._next_revision = compact_revision
+        self._begin_at(compact_revision)
         watches = self._node.api.watches
         assert watches is not None
         self._interest = Interest(self, self._key, self._range_end, self._form, self._next_revision)

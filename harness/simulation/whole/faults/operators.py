@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from harness.simulation.whole.clients.users import root_of
@@ -10,6 +11,7 @@ from harness.simulation.whole.faults.attack import Attack
 from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
 from harness.simulation.whole.system.world import MS, SECOND
+from quorate.consensus.raft.core import RaftCore
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.messages import Op
 
@@ -41,26 +43,22 @@ def defragmentation(attack: Attack) -> None:
 
 
 def leader_transfer(attack: Attack) -> None:
-    leader = attack.leader()
-    driver = leader.consensus.driver
-
-    def transfer() -> None:
-        if driver is not None:
-            driver.core.transfer_leader(attack.node.member_id)
-            driver.schedule()
-
-    leader.consensus.process.at(attack.world.now, transfer)
+    _at_the_core(attack.leader(), lambda core: core.transfer_leader(attack.node.member_id))
 
 
 def campaign(attack: Attack) -> None:
-    driver = attack.node.consensus.driver
+    _at_the_core(attack.node, RaftCore.campaign)
 
-    def start() -> None:
+
+def _at_the_core(node: SimNode, action: Callable[[RaftCore], object]) -> None:
+    driver = node.consensus.driver
+
+    def act() -> None:
         if driver is not None:
-            driver.core.campaign()
+            action(driver.core)
             driver.schedule()
 
-    attack.node.consensus.process.at(attack.world.now, start)
+    node.consensus.process.at(node.cluster.world.now, act)
 
 
 def stop_in_order(node: SimNode) -> None:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 from harness.simulation.whole.system import disk as disks
 from harness.simulation.whole.system.bus import Bus, Context, buses
@@ -95,16 +96,11 @@ KNOBS: dict[str, object] = {
 def installed(knobs: dict[str, Any]) -> Iterator[System]:
     """Install the simulated system and replace some constants."""
     system = System()
-    places = [(KNOBS[name], name, value) for name, value in knobs.items()]
-    before = [(module, name, getattr(module, name)) for module, name, _ in places]
     buses[:] = [Bus()]
     loops.clear()
-    for module, name, value in places:
-        setattr(module, name, value)
-    try:
-        with replaced_by(system):
-            yield system
-    finally:
-        for module, name, value in before:
-            setattr(module, name, value)
-        loops.clear()
+    with ExitStack() as stack:
+        stack.callback(loops.clear)
+        for name, value in knobs.items():
+            stack.enter_context(patch.object(KNOBS[name], name, value))
+        stack.enter_context(replaced_by(system))
+        yield system
