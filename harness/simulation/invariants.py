@@ -47,7 +47,6 @@ class CoreLedger:
         self.leaders: dict[int, int] = {}  # term -> leader
         self._commit_seen: dict[tuple[int, int], int] = {}  # (member, life) -> commit index
         self._handed_seen: dict[tuple[int, int], int] = {}
-        self.reads_checked = 0
 
     def note_committed(self, member: CoreHost, entries: Sequence[Entry]) -> None:
         """State machine safety: all members apply the same entry at each index, in order."""
@@ -66,7 +65,6 @@ class CoreLedger:
     def check_read(self, member: CoreHost, committed_when_asked: int, read_index: int) -> None:
         """A linearizable read sees all entries that were committed when it arrived."""
         assert read_index >= committed_when_asked, f"stale read on {member.id}"
-        self.reads_checked += 1
 
     def check(self, members: Mapping[int, CoreHost], member: CoreHost) -> None:
         """Check all invariants after an event on `member`."""

@@ -110,18 +110,16 @@ class Node:
         self.keys = keys or world.keys
         self.leads = self.has_quorum = self.runs = True
         self.is_busy = False
-        self.shipper, self._shippers = None, []
+        self.shipper = None
         self.restart_shipper()
 
     def restart_shipper(self):
-        for earlier in self._shippers:
-            earlier.close()
-            earlier.observer.close()
         if self.shipper is not None:
+            self.shipper.close()
+            self.shipper.observer.close()
             self.shipper.state.save(self.config.run_path)
         around = Surroundings(self.confirm, random.Random(self.config.name), self.clock, at_once)
         self.shipper = Shipper(self.config, Archive(self.target, self.keys), around)
-        self._shippers = [self.shipper]
 
     def close(self):
         self.shipper.close()

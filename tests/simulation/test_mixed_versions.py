@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from harness.simulation.whole.cluster import SimCluster, simulated
-from harness.simulation.whole.faults.versions import USED
+from harness.simulation.whole.faults.operators import USED
 from harness.simulation.whole.node import OLD, SimNode
 from harness.simulation.whole.plan import draw, with_versions
 from harness.simulation.whole.run import run

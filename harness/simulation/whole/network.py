@@ -50,7 +50,6 @@ class SimNetwork:
         self._forwarded: dict[tuple[int, int], int] = {}  # link: arrival of its last forwarded proposal
         self.by_id: dict[int, SimNode] = {}
         self.encodes = encodes
-        self.sent = self.lost = 0
 
     def seen_from(self, node: SimNode) -> NodeNetwork:
         return NodeNetwork(self, node)
@@ -66,11 +65,9 @@ class SimNetwork:
         receiver = self.by_id.get(message.to_id)
         if receiver is None or receiver.member_id != message.to_id:
             return
-        self.sent += 1
         rng, weather = self.rng, self.weather
         link = (sender.number, receiver.number)
         if self.cut.get(link, 0) > at or rng.random() < weather.loss:
-            self.lost += 1
             return
         if self.encodes:
             decoder = Decoder(sender.cluster_id, sender.member_id, receiver.member_id)
@@ -87,7 +84,6 @@ class SimNetwork:
 
     def _deliver(self, link: tuple[int, int], receiver: SimNode, message: PeerMessage) -> None:
         if self.cut.get(link, 0) > self.world.now:
-            self.lost += 1
             return
         driver = receiver.consensus.driver
         if driver is not None and len(driver.core.conf_state.voters) == 1:

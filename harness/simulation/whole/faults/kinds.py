@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from harness.simulation.whole.cluster import SimCluster
-from harness.simulation.whole.faults import disks, last_copy, links, lost_past, machines, members, operators, versions
+from harness.simulation.whole.faults import disks, last_copy, links, lost_past, machines, members, operators
 from harness.simulation.whole.faults.attack import Attack
 from harness.simulation.whole.plan import Fault
 from harness.simulation.whole.system.world import MS, SECOND
@@ -75,8 +75,8 @@ ATTACKS: Final[dict[str, Callable[[Attack], None]]] = {
     "campaign": operators.campaign,
     "orderly restart": operators.orderly_restart,
     "rolling upgrade": operators.rolling_upgrade,
-    "another version": versions.another_version,
-    "new feature": versions.new_feature,
+    "another version": operators.another_version,
+    "new feature": operators.new_feature,
     "replace a member": members.replace_a_member,
     "learner": members.add_learner,
     "read around a stop": operators.read_around_a_stop,

@@ -6,14 +6,20 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from harness.simulation.whole.clients.users import root_of
+from harness.simulation.whole.cluster import SimCluster
 from harness.simulation.whole.config import NodeKnobs
 from harness.simulation.whole.faults.attack import Attack
-from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.node import OLD, SimNode
 from harness.simulation.whole.plan import SLOW_KEY, slow_request_time
 from harness.simulation.whole.system.world import MS, SECOND
+from quorate.api.calls.gate import Gate
 from quorate.consensus.raft.core import RaftCore
 from quorate.proto import rpc_pb2 as rpc
+from quorate.wire import levels
 from quorate.wire.messages import Op
+
+USED = "new feature is used"  # counted beside the faults
+FORWARD = 0.75  # share of steps that upgrade a member
 
 
 def ask(node: SimNode, op: Op, request: bytes, lane: str) -> None:
@@ -109,6 +115,37 @@ def upgrade(node: SimNode, knobs: NodeKnobs) -> None:
     node.knobs = knobs
     node.configure()
     stop_in_order(node)
+
+
+def another_version(attack: Attack) -> None:
+    """Restart a member with this version or with 0.1.0. After the first use of a new feature, only with this one."""
+    members = attack.cluster.members()
+    old = [node for node in members if node.level == OLD]
+    new = [node for node in members if node.level != OLD]
+    is_upgrade = bool(old) and (not new or is_raised(attack.cluster) or attack.rng.random() < FORWARD)
+    if attack.cluster.is_resting or (not is_upgrade and is_raised(attack.cluster)):
+        return
+    node = attack.rng.choice(old if is_upgrade else new)
+    node.crash(False, attack.duration)
+    node.level = levels.KNOWN if is_upgrade else OLD
+
+
+def new_feature(attack: Attack) -> None:
+    """Ask a member for a feature that all members have to know. The answer may name members that are too old."""
+    node = attack.node
+
+    def ask() -> None:
+        if node.api.ring is not None:
+            Gate(node.api.ring).require(levels.V2_STORE, lambda *_: None, None, lambda: attack.cluster.count(USED))
+
+    if node.api.process.is_up:
+        node.api.process.at(attack.world.now, ask)
+
+
+def is_raised(cluster: SimCluster) -> bool:
+    """Whether a member knows that a new feature is in use."""
+    drivers = [node.consensus.driver for node in cluster.members()]
+    return any(driver is not None and driver.membership.level.number > OLD for driver in drivers)
 
 
 def read_around_a_stop(attack: Attack) -> None:

@@ -100,7 +100,6 @@ class Disk:
         self.failing = 0.0  # probability that a sync fails
         self.lying = 0.0  # probability that a read returns other bytes
         self.has_lied = False
-        self.syncs = self.faults = 0
 
     def link(self, name: str, file: File) -> None:
         self.files[name] = file
@@ -281,7 +280,6 @@ class Os:
         disk, file, _ = self._open[descriptor]
         assert file is not None
         if disk.lying and disk.rng.random() < disk.lying:  # a misdirected or stale read
-            disk.faults += 1
             disk.has_lied = True
             if disk.rng.random() < 0.5:
                 return bytes(file.durable[offset : offset + size]).ljust(size, b"\0")
@@ -297,12 +295,10 @@ class Os:
         disk, file, _ = self._open[descriptor]
         process.spend(disk.rng.randint(*disk.sync_delay))
         process.step()
-        disk.syncs += 1
         if file is None:
             disk.sync_names()
             return
         if disk.failing and disk.rng.random() < disk.failing:
-            disk.faults += 1
             file.fail(disk.rng)
             raise OSError(errno.EIO, "Input/output error")
         file.sync()

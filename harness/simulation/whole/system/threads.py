@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -55,7 +56,7 @@ class Executor:
     """The part of ThreadPoolExecutor that storage uses."""
 
     def __init__(self, workers: int, name: str) -> None:
-        self._works: list[Work] = []
+        return
 
     def submit(self, function: Callable[..., Any], *arguments: Any) -> Work:
         process = current()
@@ -123,27 +124,18 @@ class Thread:
             self._target(*self._args)
 
 
-class Event:
-    """A flag."""
+class Flag(threading.Event):
+    """An event whose wait never blocks."""
 
-    def __init__(self) -> None:
-        self._is_set = False
-
-    def set(self) -> None:
-        self._is_set = True
-
-    def is_set(self) -> bool:
-        return self._is_set
-
-    def wait(self, _timeout_s: float) -> bool:
-        return self._is_set
+    def wait(self, timeout: float | None = None) -> bool:
+        return self.is_set()
 
 
 class Threading:
     """The part of `threading` that the services use."""
 
     Thread = Thread
-    Event = Event
+    Event = Flag
 
 
 wake_ups: dict[Process, Callable[[], None]] = {}
