@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from harness.chaos.cluster import ChaosCluster
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.faults.processes import kill_supervisor
 from harness.chaos.links import Network
 from harness.chaos.starts import PASSING, STARTED_AFTER_S, Starts
@@ -25,6 +25,7 @@ class KillableProcess:
 
 class KillableNode:
     name, began = "m0", 0.0
+    may_end = ChaosNode.may_end
 
     def __init__(self):
         self.process, self.busy, self.starts = KillableProcess(), asyncio.Lock(), Starts()

@@ -64,16 +64,15 @@ async def full_disk(cluster: ChaosCluster, dice: random.Random, seconds: float) 
     assert node.disk is not None
     ballast = node.disk.mount_point / BALLAST
     cluster.note(f"the disk of {node.name} is full")
-    node.stopped_by.append("full disk")
     node.may_trace = True
-    try:
-        await asyncio.to_thread(_fill, str(ballast))
-        await asyncio.sleep(seconds)
-    finally:
-        ballast.unlink(missing_ok=True)
-        await asyncio.shield(disarm(cluster))  # as an operator would
-        cluster.note(f"the disk of {node.name} has room")
-        node.stopped_by.remove("full disk")
+    with node.may_end("full disk"):
+        try:
+            await asyncio.to_thread(_fill, str(ballast))
+            await asyncio.sleep(seconds)
+        finally:
+            ballast.unlink(missing_ok=True)
+            await asyncio.shield(disarm(cluster))  # as an operator would
+    cluster.note(f"the disk of {node.name} has room")
 
 
 def _fill(path: str) -> None:

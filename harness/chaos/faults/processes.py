@@ -100,15 +100,12 @@ async def kill_supervisor(cluster: ChaosCluster, dice: random.Random, seconds: f
     node = await victim(cluster, dice)
     if node.busy.locked():
         raise NotNow
-    node.stopped_by.append("kill supervisor")
-    try:
+    with node.may_end("kill supervisor"):
         cluster.note(f"kill the supervisor of {node.name}")
         if node.process is not None:
             node.process.kill()
         await asyncio.sleep(max(1.0, seconds))
         await cluster.supervise(node)  # in case `supervise_all` was waiting for another node
-    finally:
-        node.stopped_by.remove("kill supervisor")
 
 
 async def down(cluster: ChaosCluster, node: ChaosNode, seconds: float, how: str) -> None:

@@ -144,10 +144,8 @@ class FuzzedCore:
         assert core.applied_index <= core.commit_index <= core.last_index <= raft.INDEX_MAX + ACTIONS_MAX * 10
         assert core.term <= raft.TERM_MAX
         for index, entry in self.handed.items():
-            if self.disk.base.index < index:
-                assert self.disk.log[index - self.disk.base.index - 1] == entry, (
-                    "a committed entry is gone from the disk"
-                )
+            if (position := index - self.disk.first_index()) >= 0:
+                assert self.disk.log[position] == entry, "a committed entry is gone from the disk"
         assert len(state.read_rounds) <= READS_MAX
         assert len(state.votes) <= 8
         assert not state.messages

@@ -19,8 +19,8 @@ from quorate.wire.errors import EtcdError
 from quorate.wire.messages import ClusterOp
 
 POLL = SECOND // 2
-POLLS_MAX = 40
-PROMOTIONS_MAX = 11
+POLLS_MAX = 40  # for a member that may have been added; then other changes may begin
+PROMOTIONS_MAX = 11  # attempts
 
 Answer = tuple[EtcdError | None, bytes]
 
@@ -61,9 +61,10 @@ async def _add(attack: Attack, number: int, leaving: SimNode | None) -> None:
         cluster.is_changing = False
         return
     error, body = answer
-    member_id, is_late = (
-        await _find(cluster, url) if error else (rpc.MemberAddResponse.FromString(body).member.ID, False)
-    )
+    if error is None:
+        member_id, is_late = rpc.MemberAddResponse.FromString(body).member.ID, False
+    else:
+        member_id, is_late = await _find(cluster, url)
     while (membership := _membership(cluster)) is None or member_id not in membership.members:
         if membership is not None and member_id in membership.removed:
             return

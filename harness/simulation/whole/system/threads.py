@@ -56,7 +56,7 @@ class Executor:
     """The part of ThreadPoolExecutor that storage uses."""
 
     def __init__(self, workers: int, name: str) -> None:
-        return
+        """No thread is started."""
 
     def submit(self, function: Callable[..., Any], *arguments: Any) -> Work:
         process = current()
