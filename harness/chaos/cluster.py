@@ -14,17 +14,17 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final, TypeGuard
+from typing import Any, Final, TypeGuard
 
 import grpc
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from google.protobuf.message import Message
 
-from harness.chaos.calls import AsyncCaller
+from harness.chaos.calls import AsyncCaller, User
 from harness.chaos.disks import Disk, why_no_disks
 from harness.chaos.links import Network
 from harness.chaos.starts import PASSING, Situation, Starts
-from harness.chaos.users import User
 from harness.chaos.verdicts import Late
 from harness.nodes import processes, servers
 from harness.nodes.servers import Node
@@ -51,7 +51,7 @@ KNOBS: Final[Mapping[str, tuple[tuple[str, ...], ...]]] = {
 }
 
 
-class Member(Node):
+class ChaosNode(Node):
     """A node whose data directory is on its own disk."""
 
     def __init__(self, product: servers.Product, name: str, directory: Path) -> None:
@@ -91,6 +91,15 @@ class Member(Node):
         finally:
             self.troubles.remove(why)
 
+    @contextmanager
+    def may_end(self, why: str) -> Iterator[None]:
+        """Permit the node to end during the block."""
+        self.stopped_by.append(why)
+        try:
+            yield
+        finally:
+            self.stopped_by.remove(why)
+
     def free_bytes(self) -> int:
         """The free space of its disk."""
         return shutil.disk_usage(self.data_dir.parent).free
@@ -110,7 +119,7 @@ class ChaosCluster:
 
     seed: int
     directory: Path
-    nodes: list[Member]
+    nodes: list[ChaosNode]
     network: Network
     callers: dict[str, AsyncCaller]  # for the operator's calls
     knobs: dict[str, tuple[str, ...]]
@@ -119,7 +128,7 @@ class ChaosCluster:
     renewal: asyncio.Lock = field(default_factory=asyncio.Lock)  # held while a member is replaced or heals
     compactable: Callable[[], int] = lambda: 0  # highest revision that all collectors have recorded
     compacted: int = 0  # highest revision that a compaction was requested for
-    rounds_served: int = 0  # in which all members of a healthy majority had to serve, and did (`serving.py`)
+    rounds_served: int = 0  # in which all members of a healthy majority had to serve, and did (`service_rule.py`)
     findings: list[str] = field(default_factory=list)  # observations that no fault explains
     notes: list[str] = field(default_factory=list)  # actions and observations, with their times
     began: float = field(default_factory=time.monotonic)
@@ -137,9 +146,12 @@ class ChaosCluster:
         ticks = self.knobs["ticks"]
         return int(ticks[-1]) / 1000 if ticks else 1.0
 
-    def peer_url(self, node: Member) -> str:
+    def peer_url(self, node: ChaosNode) -> str:
         """A member listens on its own peer port, and is known by the port of its proxy."""
         return f"http://{HOST}:{self.network.ports[self.nodes.index(node)]}"
+
+    def others(self, node: ChaosNode) -> list[ChaosNode]:
+        return [other for other in self.nodes if other is not node]
 
     def announce(self) -> None:
         """Put the present names and addresses of the members into the flags of all nodes."""
@@ -169,7 +181,17 @@ class ChaosCluster:
                     self.note(f"{node.name}: {pid} {processes.command_line(pid)[-60:]} is {state} in {' '.join(waits)}")
                     self.note(_stacks(pid))
 
-    async def leader(self, within_s: float = 5.0) -> Member | None:
+    async def call(self, node: ChaosNode, request: Message, timeout_s: float) -> Any:
+        """The answer to a call of the operator. Raises `grpc.RpcError`."""
+        return await self.callers[node.name].unary(request, timeout_s)
+
+    async def attempt(self, node: ChaosNode, request: Message, timeout_s: float) -> Any:
+        """Like `call`, but None if the call fails."""
+        with suppress(grpc.RpcError):
+            return await self.call(node, request, timeout_s)
+        return None
+
+    async def leader(self, within_s: float = 5.0) -> ChaosNode | None:
         """The member that most members name as the leader; None if there is none in time."""
         deadline = time.monotonic() + within_s
         while time.monotonic() < deadline:
@@ -180,26 +202,17 @@ class ChaosCluster:
             await asyncio.sleep(POLL_S)
         return None
 
-    async def status(self, node: Member, timeout_s: float = 1.0) -> rpc_pb2.StatusResponse | None:
+    async def status(self, node: ChaosNode, timeout_s: float = 1.0) -> rpc_pb2.StatusResponse | None:
         """The member's own status; None if it does not answer."""
-        try:
-            answer: rpc_pb2.StatusResponse = await self.callers[node.name].unary(
-                "Maintenance/Status", rpc_pb2.StatusRequest(), timeout_s
-            )
-        except grpc.RpcError:
-            return None
+        answer: rpc_pb2.StatusResponse | None = await self.attempt(node, rpc_pb2.StatusRequest(), timeout_s)
         return answer
 
-    async def members(self, nodes: Sequence[Member]) -> Sequence[rpc_pb2.Member] | None:
+    async def members(self, nodes: Sequence[ChaosNode]) -> Sequence[rpc_pb2.Member] | None:
         """The member list, from the first of these nodes that answers with a quorum; None if none does."""
         request = rpc_pb2.MemberListRequest(linearizable=True)
         for node in nodes:
-            try:
-                answer = await self.callers[node.name].unary("Cluster/MemberList", request, 5.0)
-            except grpc.RpcError:
-                continue
-            members: Sequence[rpc_pb2.Member] = answer.members
-            return members
+            if answer := await self.attempt(node, request, 5.0):
+                return list(answer.members)
         return None
 
     async def learn_names(self) -> None:
@@ -217,12 +230,12 @@ class ChaosCluster:
             for node in self.nodes:
                 await self.supervise(node)
 
-    def _situation(self, node: Member) -> Situation:
+    def _situation(self, node: ChaosNode) -> Situation:
         others = [port for number, port in enumerate(self.network.ports) if self.nodes[number] is not node]
         is_full = any("ENOSPC" in why for why in node.stopped_by)
         return Situation(lambda: 0 if is_full else node.free_bytes(), others)
 
-    async def supervise(self, node: Member) -> None:
+    async def supervise(self, node: ChaosNode) -> None:
         """Restart the node if it has ended and no fault holds it."""
         process, starts = node.process, node.starts
         if process is None or node.busy.locked():
@@ -317,7 +330,7 @@ async def chaos_cluster(
     flags = tuple(word for words in knobs.values() for word in words)
     today = _with_segments(servers.quorate(), seed)
     first = today if product is None else _with_segments(product, seed)
-    members = [Member(first, f"m{number}", directory) for number in range(size)]
+    members = [ChaosNode(first, f"m{number}", directory) for number in range(size)]
     await network.open([member.peer_port for member in members])
     for member in members:
         member.flags = (*member.own_flags(members), "--log-level", "info", *flags)
@@ -361,15 +374,12 @@ def _clear_away(cluster: ChaosCluster) -> None:
                 image.unlink()
 
 
-async def until_ready(cluster: ChaosCluster, node: Member, within_s: float = READY_WITHIN_S) -> bool:
+async def until_ready(cluster: ChaosCluster, node: ChaosNode, within_s: float = READY_WITHIN_S) -> bool:
     """Whether the node accepted a put in time."""
     request = rpc_pb2.PutRequest(key=b"ready", value=b"1")
     deadline = time.monotonic() + within_s
     while time.monotonic() < deadline:
-        try:
-            await cluster.callers[node.name].unary("KV/Put", request, within_s)
-        except grpc.RpcError:
-            await asyncio.sleep(POLL_S)
-        else:
+        if await cluster.attempt(node, request, within_s):
             return True
+        await asyncio.sleep(POLL_S)
     return False

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from harness.chaos.cluster import ChaosCluster
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.faults.processes import kill_supervisor
 from harness.chaos.links import Network
 from harness.chaos.starts import PASSING, STARTED_AFTER_S, Starts
@@ -13,7 +13,7 @@ from harness.chaos.starts import PASSING, STARTED_AFTER_S, Starts
 SENTENCE = "quorate: cannot write to data directory /d: No space left on device"
 
 
-class Process:
+class KillableProcess:
     returncode = None
 
     def poll(self):
@@ -25,16 +25,17 @@ class Process:
 
 class KillableNode:
     name, began = "m0", 0.0
+    may_end = ChaosNode.may_end
 
     def __init__(self):
-        self.process, self.busy, self.starts = Process(), asyncio.Lock(), Starts()
+        self.process, self.busy, self.starts = KillableProcess(), asyncio.Lock(), Starts()
         self.stopped_by, self.locked_at_start = [], []
 
     def kill(self):
         self.process.kill()
 
     def start(self):
-        self.process = Process()
+        self.process = KillableProcess()
         self.locked_at_start.append(self.busy.locked())
 
     def log_tail(self):

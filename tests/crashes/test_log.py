@@ -19,7 +19,7 @@ from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap
 from quorate.node.settings.config import Config
-from tests.crashes.disk import ERRORS, MODES, Disk, lay_out, recording
+from tests.crashes.disk import ERRORS, MODES, RecordedDisk, lay_out, recording
 from tests.crashes.settings import IMAGES, SEED, scratch
 
 SEGMENT_BYTES = 16 * 1024
@@ -27,7 +27,7 @@ STEPS = 40
 
 
 @dataclass(frozen=True)
-class Model:
+class Content:
     """The content that the log must have."""
 
     entries: tuple[Entry, ...] = ()  # all entries after the base
@@ -39,7 +39,7 @@ class Model:
     def last_index(self) -> int:
         return self.entries[-1].index if self.entries else self.base
 
-    def appended(self, new: list[Entry], state: HardState) -> Model:
+    def appended(self, new: list[Entry], state: HardState) -> Content:
         kept = tuple(entry for entry in self.entries if not new or entry.index < new[0].index)
         return replace(self, entries=kept + tuple(new), state=state)
 
@@ -62,10 +62,10 @@ class RecordedLog:
         self.quiet = False  # only images after a failure
         member = Member(1, ("http://a:1",), "a")
         self.meta = Meta(1, Membership.founded([member]))
-        self.candidates: list[Model] | None = None  # one of these is on the disk; None if there is no log yet
-        self.model = Model()
+        self.candidates: list[Content] | None = None  # one of these is on the disk; None if there is no log yet
+        self.model = Content()
         self.committed = 0  # entries up to here are never replaced
-        self.disk: Disk
+        self.disk: RecordedDisk
 
     # Operations
 
@@ -73,7 +73,7 @@ class RecordedLog:
         """Run some steps. Ends early if the disk fails."""
         with recording(self.directory) as disk:
             self.disk = disk
-            disk.failing = failing
+            disk.errors = failing
             disk.on_operation = lambda _kind: self.look()
             log: Wal | None = None
             try:
@@ -130,7 +130,7 @@ class RecordedLog:
     def snapshot(self, log: Wal) -> None:
         model = self.model
         index, term = model.last_index + self.rng.randint(1, 5), model.state.term
-        self.candidates = [model, Model((), index, term, model.state)]
+        self.candidates = [model, Content((), index, term, model.state)]
         self.committed = index
         self.meta = Meta(1, replace(self.meta.membership, index=index), index, term)
         self.files.write(self.meta)
@@ -144,7 +144,7 @@ class RecordedLog:
             if self.images < self.images_max:
                 self.images += 1
                 mode = self.rng.choice(MODES)
-                image = self.disk.image(self.rng, mode)
+                image = self.disk.after_cut(self.rng, mode)
                 self.check(image, f"seed {self.seed}, operation {self.disk.operations}, {mode}")
 
     def check(self, image: dict[str, bytes], where: str) -> None:
@@ -166,7 +166,7 @@ class RecordedLog:
             log.abandon()
 
 
-def holds(log: Wal, model: Model) -> bool:
+def holds(log: Wal, model: Content) -> bool:
     """Whether the log has exactly this content. Old entries may be missing."""
     if log.last_index != model.last_index or log.hard_state[:2] != model.state[:2]:
         return False
@@ -195,10 +195,10 @@ def test_a_durably_replaced_file_is_old_or_new_after_a_cut(tmp_path: Path) -> No
     found: set[bytes] = set()
     with recording(tmp_path) as disk:
         segments.write_durably(tmp_path / "file", b"old")
-        disk.on_operation = lambda _kind: found.update(disk.image(rng, mode)["file"] for mode in MODES)
+        disk.on_operation = lambda _kind: found.update(disk.after_cut(rng, mode)["file"] for mode in MODES)
         segments.write_durably(tmp_path / "file", b"new" * 1000)
         assert found == {b"old", b"new" * 1000}
-        assert disk.image(rng, "lost") == {"file": b"new" * 1000}
+        assert disk.after_cut(rng, "lost") == {"file": b"new" * 1000}
 
 
 def test_a_power_cut_at_any_operation_loses_no_entry() -> None:
@@ -221,17 +221,17 @@ def test_entries_are_written_again_after_a_failed_sync() -> None:
     with scratch() as directory, recording(directory) as disk:
         log = Wal.create(directory, 7, 9, SEGMENT_BYTES)
         log.append(entries[:1], HardState(1, 9, 0))
-        disk.failing = {disk.operations + 2: errno.EIO}
+        disk.errors = {disk.operations + 2: errno.EIO}
         with pytest.raises(OSError, match="Input/output"):
             log.append(entries[1:], HardState(1, 9, 0))
         log.abandon()
-        for inode in disk.now().values():
-            inode.pending.clear()
+        for file in disk.files.values():
+            file.unsynced.clear()
         log = Wal.recover(directory, SEGMENT_BYTES)
         assert log.last_index == 2
         log.append([], HardState(2, 9, 0))
         log.abandon()
-        lay_out(disk.image(random.Random(1), "lost"), directory / "image")
+        lay_out(disk.after_cut(random.Random(1), "lost"), directory / "image")
         log = Wal.recover(directory / "image", SEGMENT_BYTES, fsync=False)
         assert entries == log.entries(1, 3, 1 << 20)
         log.abandon()

@@ -9,16 +9,16 @@ from typing import Final
 
 import grpc
 
-from harness.chaos.calls import AsyncCaller, refusal
+from harness.callers.rpc import refusal
+from harness.chaos.calls import AsyncCaller
 from harness.chaos.clients.crowd import Crowd
 from harness.chaos.clients.registers import KEYS, PREFIX, PREFIX_END
-from harness.chaos.clients.tenants import LEASED, one
+from harness.chaos.clients.tenants import LEASED
 from harness.checking.history import Change
 from harness.checking.watches import Event, Told, Watching
 from quorate.proto import kv_pb2, rpc_pb2
 
 GROWS_OLD_S: Final = (0.5, 8.0)
-LOGIN_S_MAX: Final = 3.0
 BACK_AT_MOST: Final = 300  # revisions
 
 
@@ -39,9 +39,7 @@ class Watcher:
 
     def _request(self) -> rpc_pb2.WatchCreateRequest:
         """A key, the registers' keys, the keys with leases, or all keys; from now, a past revision or a future one."""
-        key, range_end = self._dice.choice(
-            ((PREFIX + b"%d" % self._dice.randrange(KEYS), b""), (PREFIX, PREFIX_END), (LEASED, b"leased0"))
-        )
+        key, range_end = self._dice.choice(((self._dice.choice(KEYS), b""), (PREFIX, PREFIX_END), (LEASED, b"leased0")))
         start = self._dice.choice((0, self._revision - self._dice.randrange(BACK_AT_MOST), self._revision + 50))
         return rpc_pb2.WatchCreateRequest(
             key=key,
@@ -56,16 +54,11 @@ class Watcher:
         watch for compaction, else 0.
         """
         told: list[Told] = []
-        start, compacted, ended = 0, 0, asyncio.Event()
+        start = compacted = 0
+        request = rpc_pb2.WatchRequest(create_request=create)
         try:
-            await self._caller.user.log_in(self._caller.login, LOGIN_S_MAX)
-        except grpc.RpcError as error:
-            await self._crowd.failed(refusal(error))
-            return 0
-        token = self._caller.user.token
-        call = self._caller.stream("Watch/Watch", one(rpc_pb2.WatchRequest(create_request=create), ended), None)
-        try:
-            async with asyncio.timeout(seconds):
+            async with self._caller.stream(request, None) as call, asyncio.timeout(seconds):
+                token = self._caller.user.token
                 while (answer := await call.read()) is not grpc.aio.EOF:
                     if answer.created and not start:
                         start = create.start_revision or answer.header.revision + 1
@@ -73,21 +66,19 @@ class Watcher:
                         compacted = answer.compact_revision
                         if not compacted:
                             self._caller.user.refused(token, answer.cancel_reason)
-                            await self._crowd.failed(("UNAVAILABLE", f"watcher: {answer.cancel_reason}"))
+                            await self._crowd.failed("UNAVAILABLE", f"watcher: {answer.cancel_reason}")
                         break
                     if not answer.created or answer.events:
                         self._take(answer, create.prev_kv, told)
         except TimeoutError:
             pass
         except grpc.RpcError as error:
-            self._caller.user.refused(token, refusal(error)[1])
-            await self._crowd.failed(refusal(error))
+            await self._crowd.failed(*refusal(error))
         finally:
-            ended.set()
-            call.cancel()
             if start:
                 name = f"{self.name} #{len(self.done)}"
                 self.done.append(Watching(name, create.key, create.range_end, start, told, compacted))
+                self._crowd.histories.watchings.append(self.done[-1])
         return compacted
 
     def _take(self, answer: rpc_pb2.WatchResponse, prev_kv: bool, told: list[Told]) -> None:
@@ -103,7 +94,6 @@ class Collector(Watcher):
         super().__init__(crowd, name, caller)
         self.next_revision = 2
         self.seen_ns: dict[int, int] = {}
-        self.ended = asyncio.Event()
 
     async def run(self) -> None:
         """Watch until cancelled."""

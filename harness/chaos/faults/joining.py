@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.calls import PASSWORD
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.faults import machines, maintenance
 from harness.chaos.faults.processes import down
-from harness.chaos.faults.registry import NotNow, anyone_free, fault
-from harness.chaos.users import PASSWORD
+from harness.chaos.faults.registry import NotNow, fault, renewing
 from quorate.discovery.joining import MARK, SILENCE_S
 
 POLL_S: Final = 0.02
@@ -37,20 +37,20 @@ REMOVED: Final = Step("removed the lost member", 0.05)
 ADDED: Final = Step("added this member as a learner", 0.05)
 CATCHING_UP: Final = Step(ADDED.line, START_S)
 
-Loss = Callable[[ChaosCluster, random.Random, Member, int], Awaitable[None]]  # ends the member with this id
+Loss = Callable[[ChaosCluster, random.Random, ChaosNode, int], Awaitable[None]]  # ends the member with this id
 
 
-async def _removed(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
+async def _removed(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, member: int) -> None:
     await maintenance.remove(cluster, node, member)
     await maintenance.wipe(node)
     node.set_flag("--replace", "")  # a new member whose --replace names nobody is refused, and told to drop the flag
 
 
-async def _wiped(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
+async def _wiped(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, member: int) -> None:
     await maintenance.wipe(node)
 
 
-async def _replaced(cluster: ChaosCluster, dice: random.Random, node: Member, member: int) -> None:
+async def _replaced(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, member: int) -> None:
     """The successor has another name, another address, or both."""
     await maintenance.wipe(node)
     node.set_flag("--replace", dice.choice((node.flag("--name"), f"{member:x}")))
@@ -70,10 +70,8 @@ WAYS: Final[Mapping[str, tuple[Loss, tuple[Step, ...]]]] = {
 
 
 async def join(way: str, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    if cluster.renewal.locked():
-        raise NotNow  # one member at a time
-    node, (lose, steps) = anyone_free(cluster, dice), WAYS[way]
-    async with cluster.renewal:
+    lose, steps = WAYS[way]
+    async with renewing(cluster, dice) as node:
         with node.in_trouble("joining"):
             async with node.busy:
                 old = await maintenance.listed(cluster, node)
@@ -81,7 +79,7 @@ async def join(way: str, cluster: ChaosCluster, dice: random.Random, seconds: fl
                     raise NotNow
                 cluster.note(f"{way}: {node.name} ({old.ID:x}) is lost")
                 await lose(cluster, dice, node, old.ID)
-                others = [f"http://{other.endpoint}" for other in cluster.nodes if other is not node]
+                others = [f"http://{other.endpoint}" for other in cluster.others(node)]
                 node.set_flag("--join", ",".join(dice.sample(others, dice.randint(1, len(others)))))
                 if cluster.users is not None:
                     node.set_flag("--discovery-user", f"root:{PASSWORD}")
@@ -95,7 +93,7 @@ async def join(way: str, cluster: ChaosCluster, dice: random.Random, seconds: fl
             cluster.note(f"{node.name} has joined")
 
 
-async def _kill_at(cluster: ChaosCluster, dice: random.Random, node: Member, step: Step, logged: int) -> None:
+async def _kill_at(cluster: ChaosCluster, dice: random.Random, node: ChaosNode, step: Step, logged: int) -> None:
     """Kill the node or cut its power, and start it again. `logged` is the size of its log before it began to join."""
     with node.log_path.open(errors="replace") as log:
         log.seek(logged)
@@ -111,7 +109,7 @@ async def _kill_at(cluster: ChaosCluster, dice: random.Random, node: Member, ste
             await down(cluster, node, 0.0, "kill")
 
 
-async def _has_joined(cluster: ChaosCluster, node: Member, old: int) -> bool:
+async def _has_joined(cluster: ChaosCluster, node: ChaosNode, old: int) -> bool:
     """Whether the node votes with a new id, and has ended its promotion."""
     own = await maintenance.listed(cluster, node)
     if own is None or own.ID == old:

@@ -15,7 +15,7 @@ from typing import Final
 
 import grpc
 
-from harness.chaos.cluster import ChaosCluster, Member
+from harness.chaos.cluster import ChaosCluster, ChaosNode
 from harness.chaos.disks import why_no_disks
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, victim
 from harness.nodes.cluster import Service, service_pids
@@ -42,7 +42,7 @@ async def power_failure_of_one(cluster: ChaosCluster, dice: random.Random, secon
     await lose_power(cluster, [anyone_free(cluster, dice)], seconds)
 
 
-async def lose_power(cluster: ChaosCluster, nodes: list[Member], seconds: float) -> None:
+async def lose_power(cluster: ChaosCluster, nodes: list[ChaosNode], seconds: float) -> None:
     async with AsyncExitStack() as stack:
         for node in nodes:
             await stack.enter_async_context(node.busy)
@@ -64,15 +64,15 @@ async def full_disk(cluster: ChaosCluster, dice: random.Random, seconds: float) 
     assert node.disk is not None
     ballast = node.disk.mount_point / BALLAST
     cluster.note(f"the disk of {node.name} is full")
-    node.stopped_by.append("full disk")
     node.may_trace = True
-    try:
-        await asyncio.to_thread(_fill, str(ballast))
-        await asyncio.sleep(seconds)
-    finally:
-        ballast.unlink(missing_ok=True)
-        await asyncio.shield(asyncio.ensure_future(_there_is_room(cluster, node)))
-        node.stopped_by.remove("full disk")
+    with node.may_end("full disk"):
+        try:
+            await asyncio.to_thread(_fill, str(ballast))
+            await asyncio.sleep(seconds)
+        finally:
+            ballast.unlink(missing_ok=True)
+            await asyncio.shield(disarm(cluster))  # as an operator would
+    cluster.note(f"the disk of {node.name} has room")
 
 
 def _fill(path: str) -> None:
@@ -88,12 +88,6 @@ def _fill(path: str) -> None:
                 step //= 4
     finally:
         os.close(descriptor)
-
-
-async def _there_is_room(cluster: ChaosCluster, node: Member) -> None:
-    """Disarm the alarm, as an operator would."""
-    await disarm(cluster)
-    cluster.note(f"the disk of {node.name} has room")
 
 
 async def watch_room(cluster: ChaosCluster) -> None:
@@ -115,11 +109,11 @@ async def disarm(cluster: ChaosCluster) -> None:
     request = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET)
     for caller in cluster.callers.values():
         try:
-            for alarm in (await caller.unary("Maintenance/Alarm", request, 2.0)).alarms:
+            for alarm in (await caller.unary(request, 2.0)).alarms:
                 off = rpc_pb2.AlarmRequest(
                     action=rpc_pb2.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm
                 )
-                await caller.unary("Maintenance/Alarm", off, 2.0)
+                await caller.unary(off, 2.0)
             return
         except grpc.RpcError:
             continue
@@ -207,7 +201,7 @@ async def monotonic_clock(cluster: ChaosCluster, dice: random.Random, seconds: f
     await restart_as(cluster, node, product, f"monotonic +{jump_s} s")
 
 
-async def restart_as(cluster: ChaosCluster, node: Member, product: Product, what: str) -> None:
+async def restart_as(cluster: ChaosCluster, node: ChaosNode, product: Product, what: str) -> None:
     """Kill the node and start it as this product. `what` describes its clock."""
     async with node.busy:
         cluster.note(f"restart {node.name} with its clock at {what}")

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from functools import partial
 
-from harness.chaos.cluster import ChaosCluster, Member, until_ready
+from harness.chaos.cluster import ChaosCluster, ChaosNode, until_ready
 from harness.chaos.faults.registry import NotNow, anyone_free, fault, several, victim
 from harness.nodes.cluster import SERVICES, Service, service_pids
 from quorate.testing import members
@@ -21,7 +21,7 @@ RESTARTED_WITHIN_S = 40.0  # a node restarts a paused service after about 16 s; 
 HANG_KILL = "service hangs; killing it"
 
 
-def unexplained_kills(node: Member) -> Iterator[str]:
+def unexplained_kills(node: ChaosNode) -> Iterator[str]:
     """The log lines in which the node killed a service that no fault had paused alone."""
     for line in node.log_path.read_text(errors="replace").splitlines():
         if HANG_KILL in line and json.loads(line[line.index("{") :])["pid"] not in node.paused_pids:
@@ -47,16 +47,20 @@ async def pause_service(service: Service, cluster: ChaosCluster, dice: random.Ra
         cluster.late(f"{service} of {node.name} stood still for {seconds:.0f} s and was not restarted")
 
 
-async def _pause(cluster: ChaosCluster, node: Member, pids: list[int], what: str, seconds: float) -> None:
+async def _pause(cluster: ChaosCluster, node: ChaosNode, pids: list[int], what: str, seconds: float) -> None:
     cluster.note(f"pause {what} of {node.name}")
     with node.in_trouble("pause"):
-        send_signal(pids, signal.SIGSTOP)
-        try:
-            await asyncio.sleep(seconds)
-        finally:
-            alive = set(members.marked(node.mark))
-            send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
-            cluster.note(f"continue {what} of {node.name}")
+        await _hold(node, pids, seconds)
+    cluster.note(f"continue {what} of {node.name}")
+
+
+async def _hold(node: ChaosNode, pids: list[int], seconds: float) -> None:
+    send_signal(pids, signal.SIGSTOP)
+    try:
+        await asyncio.sleep(seconds)
+    finally:
+        alive = set(members.marked(node.mark))
+        send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
 
 
 for _service in SERVICES:
@@ -72,13 +76,7 @@ async def stutter(cluster: ChaosCluster, dice: random.Random, seconds: float) ->
     ends = asyncio.get_running_loop().time() + seconds
     with node.in_trouble("stutter"):
         while asyncio.get_running_loop().time() < ends:
-            pids = service_pids(node, service)
-            send_signal(pids, signal.SIGSTOP)
-            try:
-                await asyncio.sleep(dice.uniform(0.05, 0.4))
-            finally:
-                alive = set(members.marked(node.mark))
-                send_signal([pid for pid in pids if pid in alive], signal.SIGCONT)
+            await _hold(node, service_pids(node, service), dice.uniform(0.05, 0.4))
             await asyncio.sleep(dice.uniform(0.01, 0.2))
 
 
@@ -102,18 +100,15 @@ async def kill_supervisor(cluster: ChaosCluster, dice: random.Random, seconds: f
     node = await victim(cluster, dice)
     if node.busy.locked():
         raise NotNow
-    node.stopped_by.append("kill supervisor")
-    try:
+    with node.may_end("kill supervisor"):
         cluster.note(f"kill the supervisor of {node.name}")
         if node.process is not None:
             node.process.kill()
         await asyncio.sleep(max(1.0, seconds))
         await cluster.supervise(node)  # in case `supervise_all` was waiting for another node
-    finally:
-        node.stopped_by.remove("kill supervisor")
 
 
-async def down(cluster: ChaosCluster, node: Member, seconds: float, how: str) -> None:
+async def down(cluster: ChaosCluster, node: ChaosNode, seconds: float, how: str) -> None:
     """Keep a node down for a while. The caller holds its lock."""
     cluster.note(f"{how} {node.name}")
     if how == "stop":
@@ -136,22 +131,16 @@ async def kill_node(cluster: ChaosCluster, dice: random.Random, seconds: float) 
         await down(cluster, node, seconds, "kill")
 
 
-@fault("kill leader node")
-async def kill_leader(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
+async def leader_down(how: str, cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
     node = await cluster.leader(1.0)
     if node is None or node.busy.locked():
         raise NotNow
     async with node.busy:
-        await down(cluster, node, seconds, "kill")
+        await down(cluster, node, seconds, how)
 
 
-@fault("stop leader node")
-async def stop_leader(cluster: ChaosCluster, dice: random.Random, seconds: float) -> None:
-    node = await cluster.leader(1.0)
-    if node is None or node.busy.locked():
-        raise NotNow
-    async with node.busy:
-        await down(cluster, node, seconds, "stop")
+for _how in ("kill", "stop"):
+    fault(f"{_how} leader node")(partial(leader_down, _how))
 
 
 @fault("kill all nodes")

@@ -3,34 +3,30 @@
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING
 
 from harness.checking.watches import Event, Told, Watching
+from harness.simulation.whole.cluster import SimCluster
+from harness.simulation.whole.node import SimNode
+from harness.simulation.whole.plan import Visitor
 from harness.simulation.whole.system.world import MS, SECOND
 from quorate.api.calls.watches import Census, Interest, Response
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.watching import Form
 
-if TYPE_CHECKING:
-    from harness.simulation.whole.cluster import SimCluster
-    from harness.simulation.whole.node import SimNode
-    from harness.simulation.whole.plan import Visitor
-
 RANGES = ((b"key/", b"key0"), (b"key/00", b""), (b"\0", b"\0"), (b"key/00", b"key/03"), (b"lease/", b"lease0"))
 
 
-class Watcher:
+class SimWatcher:
     """One watch across its connections. Implements `api.watches.Owner`."""
 
-    def __init__(self, cluster: SimCluster, visitor: Visitor, watched: list[Watching]) -> None:
+    def __init__(self, cluster: SimCluster, visitor: Visitor) -> None:
         self.stream = 0
         self.is_held = False
         self.number = visitor.number
         self.is_over = False
         self._cluster = cluster
         self._rng = random.Random(visitor.seed)
-        self._watched = watched
         self._node: SimNode = self._rng.choice(cluster.nodes)
         self._key, self._range_end = self._rng.choice(RANGES)
         self._form = self._rng.choice((0, 0, 0, Form.PREVIOUS, Form.NOPUT, Form.NODELETE))
@@ -72,9 +68,9 @@ class Watcher:
         """From time to time, request progress, pause reading, or move to another node."""
         process = self._node.api.process
         pace = self._cluster.plan.pace
-        process.soon(self._rng.randint(20, 2000) * pace * MS, self._something, self._interest)
+        process.soon(self._rng.randint(20, 2000) * pace * MS, self._something)
 
-    def _something(self, interest: Interest | None) -> None:
+    def _something(self) -> None:
         watches = self._node.api.watches
         if watches is None or self._interest is None:
             return
@@ -90,15 +86,15 @@ class Watcher:
             self._node.api.on_end.pop(self.number, None)
             self._lost()
             if self._rng.random() < 0.5:
-                self._begin_at_the_compact_revision()
+                self._begin_at(max(1, self._cluster.ledger.compact_revision))  # the oldest possible one (etcd #19179)
             return
         self._plan_something()
 
-    def _begin_at_the_compact_revision(self) -> None:
-        """Start a new watch from the oldest revision that can be watched (etcd #19179)."""
+    def _begin_at(self, revision: int) -> None:
+        """Record the watch so far, and start a new one."""
         self._note()
         self._answers = []
-        self._start = self._next_revision = max(1, self._cluster.ledger.compact_revision)
+        self._start = self._next_revision = revision
 
     def finish(self) -> None:
         """Record the watch at the end of the run."""
@@ -108,7 +104,7 @@ class Watcher:
 
     def _note(self) -> None:
         form = self._form
-        self._watched.append(
+        self._cluster.histories.watchings.append(
             Watching(
                 f"watcher {self.number}",
                 self._key,
@@ -175,9 +171,7 @@ class Watcher:
         if interest is not self._interest:
             return
         self._synced = False
-        self._note()
-        self._answers = []
-        self._start = self._next_revision = compact_revision
+        self._begin_at(compact_revision)
         watches = self._node.api.watches
         assert watches is not None
         self._interest = Interest(self, self._key, self._range_end, self._form, self._next_revision)
