@@ -11,14 +11,15 @@ and ended even if a test killed their supervisor. If a test fails inside the blo
 import os
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection, HTTPException, HTTPMessage
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from harness.deadlines import BACK_WITHIN_S, wait_until
 from harness.nodes import processes, servers
+from harness.nodes.proxies import Proxy
 from harness.nodes.servers import Cluster, Node
 from quorate.testing import members
 
@@ -33,6 +34,13 @@ def quorate_cluster(size: int = 1, *flags: str, ready: bool = True) -> Iterator[
     """
     with product_cluster(servers.quorate(), size, *flags, ready=ready) as cluster:
         yield cluster
+
+
+@contextmanager
+def single_node(*flags: str, ready: bool = True) -> Iterator[Node]:
+    """The node of such a cluster of one."""
+    with quorate_cluster(1, *flags, ready=ready) as cluster:
+        yield cluster.nodes[0]
 
 
 @contextmanager
@@ -125,15 +133,33 @@ def _stands_still(pid: int) -> bool:
     return all(state.rpartition(")")[2].split()[0] in "tTZX" for state in threads)
 
 
-def page(node: Node, path: str, body: str | None = None, timeout_s: float = 30.0) -> tuple[int, str]:
+class Answer(NamedTuple):
+    status: int
+    text: str
+    headers: HTTPMessage
+
+
+def fetch(
+    endpoint: str,
+    method: str,
+    path: str,
+    body: str | bytes | None = None,
+    headers: Mapping[str, str] | None = None,
+    timeout_s: float = 30.0,
+) -> Answer:
+    """The answer to one plain HTTP/1.1 request, whatever its status. Raises OSError or HTTPException without one."""
+    with closing(HTTPConnection(endpoint, timeout=timeout_s)) as connection:
+        connection.request(method, path, body, headers or {})
+        answer = connection.getresponse()
+        return Answer(answer.status, answer.read().decode(), answer.headers)
+
+
+def page(node: Node | Proxy, path: str, body: str | None = None, timeout_s: float = 30.0) -> tuple[int, str]:
     """Status and text of a page, or of a POST if there is a body. The status is 0 without an answer.
 
     Unlike gRPC, this works before the member has joined its cluster.
     """
     try:
-        with closing(HTTPConnection(node.endpoint, timeout=timeout_s)) as connection:
-            connection.request("GET" if body is None else "POST", path, body)
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
+        return fetch(node.endpoint, "GET" if body is None else "POST", path, body, timeout_s=timeout_s)[:2]
     except (OSError, HTTPException) as error:
         return 0, repr(error)

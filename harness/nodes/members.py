@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 import grpc
+from google.protobuf.message import Message
 
-from harness.callers.rpc import calling, refusal
+from harness.callers.rpc import refusal
 from harness.deadlines import MissedDeadline, wait_until
 from harness.nodes import servers
+from harness.nodes.calls import ask, member_list
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2 as rpc
 
@@ -17,12 +19,10 @@ WITHIN_S = 60.0
 
 def members(node: Node) -> dict[str, rpc.Member]:
     """Members by peer URL, from a linearizable member list."""
-    with calling(node.endpoint) as caller:
-        answer = caller.unary("Cluster/MemberList", rpc.MemberListRequest(linearizable=True))
-    return {member.peerURLs[0]: member for member in answer.members}
+    return {member.peerURLs[0]: member for member in member_list(node, linearizable=True)}
 
 
-def attempted(node: Node, method: str, request: object, is_done: Callable[[dict[str, rpc.Member]], bool]) -> None:
+def attempted(node: Node, method: str, request: Message, is_done: Callable[[dict[str, rpc.Member]], bool]) -> None:
     """Repeat the request until the membership is as wanted: an answer may be lost, and a refusal may be temporary."""
     last = "not asked"
 
@@ -31,8 +31,7 @@ def attempted(node: Node, method: str, request: object, is_done: Callable[[dict[
         try:
             if is_done(members(node)):
                 return True
-            with calling(node.endpoint) as caller:
-                caller.unary(f"Cluster/{method}", request)  # type: ignore[arg-type]
+            ask(node, f"Cluster/{method}", request)
         except grpc.RpcError as error:
             last = " ".join(refusal(error))
         return False
@@ -79,11 +78,19 @@ def grow(cluster: Cluster, by: Node, name: str) -> Node:
     return node
 
 
+def joiner(cluster: Cluster, name: str, *flags: str, url: str = "") -> Node:
+    """A node of the cluster, not started, with `--join` and this URL, by default that of the first member."""
+    node = Node(cluster.nodes[0].product, name, cluster.directory)
+    node.flags = (*node.own_flags([])[:-2], "--join", url or f"http://{cluster.nodes[0].endpoint}", *flags)
+    cluster.nodes.append(node)
+    return node
+
+
 def shrink(cluster: Cluster, node: Node) -> None:
     """Remove a member, whose node has to end by itself."""
-    by = next(other for other in cluster.nodes if other is not node)
+    by = cluster.others(node)[0]
     remove(by, node.peer_url)
-    wait_until(lambda: has_ended(node), f"{node.name} ends, removed", WITHIN_S)
+    node.wait_ended(WITHIN_S)
     cluster.nodes.remove(node)
     node.kill()
 

@@ -1,16 +1,32 @@
-"""The command lines and resources of the processes of a started server."""
+"""The command lines and resources of the processes of a started server, and commands beside a test."""
 
 import os
-from collections.abc import Iterator
-from contextlib import suppress
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from quorate.testing.members import marked
 
+ENDS_WITHIN_S: Final = 20.0
 _PROC: Final = Path("/proc")
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
+
+
+@contextmanager
+def running(command: Sequence[str | Path], **options: Any) -> Iterator["subprocess.Popen[Any]"]:
+    """Run a command with Popen's options until the block ends. It then gets SIGTERM, and SIGKILL if it stays."""
+    with subprocess.Popen(command, **options) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+            try:
+                process.wait(ENDS_WITHIN_S)
+            finally:
+                process.kill()
 
 
 def command_line(pid: int) -> str:
@@ -51,6 +67,13 @@ def usage(mark: str) -> Usage:
 def anonymous_bytes(mark: str) -> int:
     """The resident memory of all marked processes without mapped files, which the system can drop at any time."""
     return 1024 * sum(_status(_PROC / str(pid), "RssAnon") for pid in marked(mark))
+
+
+def resident_bytes(pid: int) -> int:
+    """The resident memory of a running process."""
+    kilobytes = _status(_PROC / str(pid), "VmRSS")
+    assert kilobytes, f"process {pid} has ended"
+    return 1024 * kilobytes
 
 
 def sleeps(mark: str) -> int:

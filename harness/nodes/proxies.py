@@ -55,6 +55,16 @@ def command(*arguments: str, product: servers.Product | None = None) -> tuple[li
     return [*product.command, *arguments], os.environ | product.environment
 
 
+def failed_start(*arguments: str, directory: Path | None = None) -> str:
+    """Run `quorate ARGUMENTS`, which has to end with status 1. Returns its standard error."""
+    words, environment = command(*arguments)
+    ended = subprocess.run(
+        words, env=environment, cwd=directory, capture_output=True, text=True, timeout=60, check=False
+    )
+    assert ended.returncode == 1, ended.stderr
+    return ended.stderr
+
+
 @contextmanager
 def proxy(
     directory: Path, *arguments: str, product: servers.Product | None = None, **environment: str

@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 from typing import Final, Self
@@ -21,7 +21,7 @@ from urllib.request import urlopen
 
 from bench.generator import engine, messages
 from bench.generator.http2 import ProtocolError
-from harness.deadlines import POLL_S, MissedDeadline
+from harness.deadlines import BACK_WITHIN_S, POLL_S, MissedDeadline, wait_until
 from harness.nodes import processes
 from harness.programs import reference
 from quorate.testing.members import Member, NotReadyError
@@ -53,6 +53,10 @@ class Product:
     @property
     def is_etcd(self) -> bool:
         return self.name == "etcd"
+
+    def with_environment(self, **variables: str) -> Self:
+        """The same program with further variables."""
+        return replace(self, environment={**self.environment, **variables})
 
 
 def etcd(path: str | None = None) -> Product:
@@ -152,6 +156,26 @@ class Node(Member):
         """Return after the first successful put (of the key `ready`)."""
         self.wait_answer(messages.KV_PUT, messages.put(b"ready", b"1"), within_s)
 
+    def start_and_wait(self) -> None:
+        self.start()
+        self.wait_ready()
+
+    def stop_and_start(self) -> None:
+        """Restart the member with its present product and flags, and wait until it serves."""
+        self.stop()
+        self.start_and_wait()
+
+    def wait_ended(self, within_s: float = BACK_WITHIN_S) -> int:
+        """Wait until the started program ends by itself. Returns its exit status."""
+        process = self.process
+        assert process is not None
+        wait_until(lambda: process.poll() is not None, f"{self.name} ends", within_s)
+        return process.returncode
+
+    def wait_logged(self, text: str, within_s: float = BACK_WITHIN_S) -> None:
+        """Wait until the log of any start contains the text."""
+        wait_until(lambda: text in self.log_path.read_text(), f"{self.name} logs {text!r}", within_s)
+
     def wait_answer(self, path: str, message: bytes, within_s: float = READY_WITHIN_S) -> bytes:
         """The answer to a call, which is repeated until it succeeds."""
         deadline = time.monotonic() + within_s
@@ -230,8 +254,17 @@ class Cluster:
         """Start all members and wait until each has accepted a put."""
         for node in self.nodes:
             node.start()
+        self.wait_ready(within_s)
+
+    def wait_ready(self, within_s: float = READY_WITHIN_S) -> None:
+        """Wait until each member has accepted a put."""
         for node in self.nodes:
             node.wait_ready(within_s)
+
+    def kill(self) -> None:
+        """Kill all members. Their data is kept."""
+        for node in self.nodes:
+            node.kill()
 
     def stop(self) -> None:
         """Ask all members to stop, and wait until they have."""
@@ -255,6 +288,18 @@ class Cluster:
             time.sleep(POLL_S)
         logs = "\n".join(node.log_tail() for node in self.nodes)
         raise NotReadyInTimeError(f"the members do not agree on a leader\n{logs}")
+
+    def others(self, node: Node) -> list[Node]:
+        """All members except this one."""
+        return [other for other in self.nodes if other is not node]
+
+    def leader_first(self) -> list[Node]:
+        """The leader, then the followers."""
+        leader = self.leader()
+        return [leader, *self.others(leader)]
+
+    def follower(self) -> Node:
+        return self.leader_first()[1]
 
     def usage(self) -> processes.Usage:
         """Memory and CPU of all members."""
@@ -290,6 +335,12 @@ def newcomer(cluster: Cluster, name: str) -> Node:
         "existing",
     )
     return node
+
+
+def restore_flags(flags: Sequence[str]) -> list[str]:
+    """Those of a member's flags that the restore of its data directory needs."""
+    names = ("--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls")
+    return [f"{name}={flags[flags.index(name) + 1]}" for name in names]
 
 
 @contextmanager

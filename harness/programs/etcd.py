@@ -16,6 +16,7 @@ from typing import Final
 
 import pytest
 
+from harness.nodes import servers
 from harness.programs import reference
 
 VARIABLE: Final = "QUORATE_ETCD"
@@ -54,6 +55,14 @@ def generation(version: str) -> Generation:
     return generations()[version]
 
 
+def product_or_skip(name: str = "etcd") -> servers.Product:
+    """The server that `servers.product` finds. Skips the test if it is not installed."""
+    try:
+        return servers.product(name)
+    except servers.NotInstalledError as missing:
+        pytest.skip(str(missing))
+
+
 def newest_tool() -> str:
     """Path of the newest etcdutl. Skips the test if there is none."""
     known = [each for each in generations().values() if Path(each.offline).name == "etcdutl"]
@@ -82,3 +91,11 @@ RECORDED_WITH: Final = (reference.GENERATION, "3.5", "3.4")
 def etcdctls() -> dict[str, str]:
     """Path of each installed etcdctl by version (major.minor), the newest first."""
     return {version: generations()[version].ctl for version in RECORDED_WITH if version in generations()}
+
+
+def etcdctl(*words: str, program: str = "") -> str:
+    """The output of a command of this etcdctl, by default the newest. The command has to succeed."""
+    command = [program or next(iter(etcdctls().values())), *words]
+    done = subprocess.run(command, capture_output=True, text=True, env={"ETCDCTL_API": "3"}, timeout=60, check=False)
+    assert done.returncode == 0, (command, done.stderr)
+    return done.stdout
