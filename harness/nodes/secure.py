@@ -1,7 +1,6 @@
 """Clusters for tests with TLS for clients and peers, and clients with the matching certificates."""
 
 import ssl
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -10,18 +9,15 @@ from typing import Final
 
 import grpc
 
-from harness import deadlines
 from harness.callers.rpc import calling
 from harness.nodes import servers
+from harness.nodes.calls import get, put
 from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
-from quorate.proto import rpc_pb2
 
 LOCAL: Final = ("localhost", "127.0.0.1")
-READY_WITHIN_S: Final = 60.0
-POLL_S: Final = 0.05
 
 
 @dataclass
@@ -42,33 +38,23 @@ class Secured:
         return self.authority.credentials(self.cert, self.key)
 
     @property
+    def file_flags(self) -> list[str]:
+        """The certificates, as etcdctl and curl take them."""
+        return ["--cacert", str(self.authority.ca_file), "--cert", self.cert, "--key", self.key]
+
+    @property
     def etcdctl_flags(self) -> list[str]:
         endpoints = ",".join(f"https://{node.endpoint}" for node in self.cluster.nodes)
-        files = ["--cacert", str(self.authority.ca_file), "--cert", self.cert, "--key", self.key]
-        return ["--endpoints", endpoints, *files]
+        return ["--endpoints", endpoints, *self.file_flags]
 
-    def put(self, node: Node, key: bytes, value: bytes, timeout_s: float = 20.0) -> int:
+    def put(self, node: Node, key: bytes, value: bytes) -> int:
         """Put one key and return the revision."""
         with calling(node.endpoint, credentials=self.credentials) as caller:
-            answer = caller.unary("KV/Put", rpc_pb2.PutRequest(key=key, value=value), timeout_s)
-            return int(answer.header.revision)
+            return put(caller, key, value)
 
     def get(self, node: Node, key: bytes) -> bytes | None:
         with calling(node.endpoint, credentials=self.credentials) as caller:
-            answer = caller.unary("KV/Range", rpc_pb2.RangeRequest(key=key))
-        return bytes(answer.kvs[0].value) if answer.kvs else None
-
-    def wait_ready(self, node: Node) -> None:
-        """Return after the first successful put."""
-        deadline = time.monotonic() + READY_WITHIN_S
-        while True:
-            try:
-                self.put(node, b"ready", b"1", 5.0)
-                return
-            except grpc.RpcError:
-                deadlines.check(deadline, node.log_tail())
-                assert node.process is None or node.process.poll() is None, node.log_tail()
-                time.sleep(POLL_S)
+            return get(caller, key)
 
 
 def issue(authority: Authority, node: Node) -> None:
@@ -95,6 +81,12 @@ def client_flags(authority: Authority, node: Node) -> tuple[str, ...]:
     )
 
 
+def serve_tls(node: Node, *flags: str) -> None:
+    """Turn the client URLs of a node into https from its next start. `flags` name the certificates."""
+    plain, encrypted = f"http://{node.endpoint}", f"https://{node.endpoint}"
+    node.flags = (*(word.replace(plain, encrypted) for word in node.flags), *flags)
+
+
 def encrypt(authority: Authority, node: Node) -> None:
     """Let a node that is not started yet require certificates on its client port and its peer port."""
     issue(authority, node)
@@ -112,7 +104,6 @@ def secured_cluster(directory: Path, size: int, *flags: str) -> Iterator[Secured
         for node in cluster.nodes:
             encrypt(authority, node)
             node.flags += flags
-            node.start()
-        for node in cluster.nodes:
-            secured.wait_ready(node)
+            node.context = secured.context
+        cluster.start()
         yield secured

@@ -8,15 +8,14 @@ cache has reached the revision (KEP-2340).
 
 from __future__ import annotations
 
-import queue
 import threading
-from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
 import grpc
 
 from harness.callers.rpc import Caller
+from harness.nodes.calls import WatchStream
 from quorate.proto import kv_pb2, rpc_pb2
 
 PREFIX: Final = b"/registry/pods/"
@@ -39,8 +38,7 @@ class ApiServer:
         self.lists = 0
         self.relists = 0
         self._moved = threading.Condition()
-        self._requests: queue.SimpleQueue[rpc_pb2.WatchRequest | None] = queue.SimpleQueue()
-        self._call: grpc.Call | None = None
+        self._stream: WatchStream | None = None
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._follow)
         self._thread.start()
@@ -48,8 +46,8 @@ class ApiServer:
     def stop(self) -> None:
         """Stop the watch and close the connection."""
         self._stopping.set()
-        if self._call is not None:
-            self._call.cancel()
+        if self._stream is not None:
+            self._stream.call.cancel()
         self._thread.join()
         self._caller.channel.close()
 
@@ -125,7 +123,8 @@ class ApiServer:
                 if self.revision >= wanted:
                     self.lists += 1
                     return self._compared(dict(self.objects), self.revision)
-                self._requests.put(rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()))
+                if self._stream is not None:
+                    self._stream.request_progress()
                 self._moved.wait(0.1)
         return None
 
@@ -183,23 +182,16 @@ class ApiServer:
                 self._stopping.wait(0.05)
 
     def _watch(self) -> None:
-        requests: queue.SimpleQueue[rpc_pb2.WatchRequest | None] = queue.SimpleQueue()
-        self._requests = requests
-        create = rpc_pb2.WatchCreateRequest(
-            key=PREFIX, range_end=END, start_revision=self.revision + 1, prev_kv=True, progress_notify=True
-        )
-        requests.put(rpc_pb2.WatchRequest(create_request=create))
-        self._call = self._caller.stream("Watch/Watch", _taken(requests))
-        try:
-            for response in self._call:
+        with WatchStream(self._caller, None) as stream:
+            stream.send_create(PREFIX, END, start_revision=self.revision + 1, prev_kv=True, progress_notify=True)
+            self._stream = stream
+            for response in stream.call:
                 with self._moved:
                     if response.canceled:
                         self.revision = 0
                         return
                     self._take(response)
                     self._moved.notify_all()
-        finally:
-            requests.put(None)
 
     def _take(self, response: rpc_pb2.WatchResponse) -> None:
         for event in response.events:
@@ -230,8 +222,3 @@ def _read(answer: rpc_pb2.TxnResponse) -> tuple[int, bytes]:
     """Extract the read in the failure branch of a transaction."""
     kvs = answer.responses[0].response_range.kvs
     return (kvs[0].mod_revision, kvs[0].value) if kvs else (0, b"0")
-
-
-def _taken(requests: queue.SimpleQueue[rpc_pb2.WatchRequest | None]) -> Iterator[rpc_pb2.WatchRequest]:
-    while (request := requests.get()) is not None:
-        yield request

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager
+
 from bench.generator import engine, messages
-from harness.callers.rpc import calling
 from harness.deadlines import wait_until
+from harness.nodes import servers
+from harness.nodes.calls import ask
+from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 from quorate.testing.ports import HOST
@@ -13,8 +17,17 @@ WRITES = 50_000
 WINDOW = 1_000
 KEYS = 10_000
 VALUE = b"v" * 400  # enough writes to fill several checkpoints and segments
-SMALL_SEGMENTS = {"QUORATE_WAL_SEGMENT_BYTES": str(1 << 20)}
 CATCHES_UP_WITHIN_S = 120.0  # not a guarantee: other tests may share the machine
+
+
+def small_segments() -> servers.Product:
+    """Quorate with log files of 1 MiB."""
+    return servers.quorate().with_environment(QUORATE_WAL_SEGMENT_BYTES=str(1 << 20))
+
+
+def forgetful_cluster(*flags: str) -> AbstractContextManager[Cluster]:
+    """Three members that keep few log entries, in small files."""
+    return product_cluster(small_segments(), 3, *flags, "--snapshot-catchup-entries", "20")
 
 
 def write_much(node: Node, count: int = WRITES) -> None:
@@ -31,7 +44,7 @@ def segments(node: Node) -> set[str]:
 
 def forget(cluster: Cluster, follower: Node, writes: int = WRITES) -> None:
     """Write until no other member has the log files of before: a busy leader may hand over."""
-    others = [node for node in cluster.nodes if node is not follower]
+    others = cluster.others(follower)
     old = {node.name: segments(node) for node in others}
     write_much(others[0], writes)
     for node in others:
@@ -53,8 +66,7 @@ def same_everywhere(cluster: Cluster) -> None:
     )
     hashes = []
     for node in cluster.nodes:
-        with calling(node.endpoint) as caller:
-            hashed = caller.unary("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=last))
+        hashed = ask(node, "Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=last))
         hashes.append((hashed.hash, hashed.compact_revision, hashed.hash_revision))
     assert len(set(hashes)) == 1, hashes
 

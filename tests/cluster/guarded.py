@@ -3,7 +3,7 @@
 import http.client
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
@@ -14,14 +14,13 @@ from google.protobuf.message_factory import GetMessageClass
 
 from harness.callers.rpc import Caller, method_of, refusal
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.api.http.gateway.routes import PATHS
 from quorate.proto import auth_pb2, rpc_pb2
-from quorate.testing.ports import HOST
 
 Way = Literal["grpc", "gateway"]
+WAYS: Final[tuple[Way, ...]] = ("grpc", "gateway")
 PASSWORD: Final = "secret"
 NOBODY: Final = "nobody"  # the caller without a token
 USERS: Final = {  # name: permission of the role with the same name, and its key range
@@ -124,6 +123,13 @@ class Guarded:
         leader = self.leader()
         return next(node for node in self.cluster.nodes if node is not leader)
 
+    def is_serving(self, node: Node) -> bool:
+        try:
+            self.call("gateway", node, "root", "KV/Range", rpc_pb2.RangeRequest(key=b"a"))
+        except (Refused, OSError):
+            return False
+        return True
+
     def close(self) -> None:
         for caller in self.callers.values():
             caller.channel.close()
@@ -148,12 +154,9 @@ class Guarded:
         path = next(path for path, method in PATHS.items() if method == full)
         body = json.dumps(MessageToDict(request, preserving_proto_field_name=True))
         headers = {"Authorization": self.tokens[user]} if user in self.tokens else {}
-        connection = http.client.HTTPConnection(HOST, node.client_port, timeout=TIMEOUT_S)
-        try:
+        with closing(http.client.HTTPConnection(node.endpoint, timeout=TIMEOUT_S)) as connection:
             connection.request("POST", path, body, headers)
             yield connection.getresponse()
-        finally:
-            connection.close()
 
 
 def prepare(guarded: Guarded) -> None:
@@ -184,10 +187,6 @@ def prepare(guarded: Guarded) -> None:
 @contextmanager
 def guarded_cluster(size: int, *flags: str) -> Iterator[Guarded]:
     """Run a prepared cluster of Quorate nodes."""
-    with product_cluster(servers.quorate(), size, "--bcrypt-cost=4", *flags) as cluster:
-        guarded = Guarded(cluster)
-        try:
-            prepare(guarded)
-            yield guarded
-        finally:
-            guarded.close()
+    with quorate_cluster(size, "--bcrypt-cost=4", *flags) as cluster, closing(Guarded(cluster)) as guarded:
+        prepare(guarded)
+        yield guarded

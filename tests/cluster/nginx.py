@@ -1,4 +1,9 @@
-"""The configuration of nginx in front of a member."""
+"""Reverse proxies in front of a member: their programs, and the configuration of nginx."""
+
+import os
+import shutil
+
+import pytest
 
 NGINX = """
 daemon off;
@@ -21,3 +26,8 @@ http {{
   }}
 }}
 """
+
+
+def reverse_proxy(name: str) -> str:
+    """The path of a program such as nginx. Skips the test if it is not installed."""
+    return shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin") or pytest.skip(f"apt-get install {name}")

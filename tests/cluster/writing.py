@@ -66,28 +66,17 @@ def writing(cluster: Cluster) -> Iterator[Writer]:
         yield writer
 
 
-def put(node: Node, key: bytes, value: bytes) -> int:
-    """Put one key and return the revision."""
-    with calling(node.endpoint) as caller:
-        return int(caller.unary("KV/Put", rpc_pb2.PutRequest(key=key, value=value)).header.revision)
-
-
-def get(node: Node, key: bytes, *, serializable: bool = False) -> bytes | None:
-    """The value of one key, or None if it does not exist."""
-    with calling(node.endpoint) as caller:
-        answer = caller.unary("KV/Range", rpc_pb2.RangeRequest(key=key, serializable=serializable))
-    return bytes(answer.kvs[0].value) if answer.kvs else None
+def written(node: Node, *, serializable: bool = False) -> dict[bytes, int]:
+    """The revision of each key of a writer. Waits until the node answers."""
+    request = rpc_pb2.RangeRequest(key=b"w/", range_end=b"w0", serializable=serializable)
+    answer = rpc_pb2.RangeResponse.FromString(node.wait_answer("/etcdserverpb.KV/Range", request.SerializeToString()))
+    return {kv.key: kv.mod_revision for kv in answer.kvs}
 
 
 def assert_nothing_lost(node: Node, writer: Writer) -> None:
-    """Wait until the node answers. Then check that every acknowledged write is present at its own revision, without
-    gaps.
-    """
+    """Check that every acknowledged write is present at its own revision, without gaps."""
     acknowledged = dict(writer.acknowledged)
-    answer = rpc_pb2.RangeResponse.FromString(
-        node.wait_answer("/etcdserverpb.KV/Range", rpc_pb2.RangeRequest(key=b"w/", range_end=b"w0").SerializeToString())
-    )
-    found = {bytes(kv.key): kv.mod_revision for kv in answer.kvs}
+    found = written(node)
     assert len(set(acknowledged.values())) == len(acknowledged)
     assert acknowledged.items() <= found.items()
     revisions = sorted(found.values())

@@ -2,9 +2,10 @@
 after a restart of each process.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import pytest
@@ -22,13 +23,13 @@ from tests.cluster.guarded import (
     RECIPES_LEASE,
     ROOTS_LEASE,
     USERS,
+    WAYS,
     Guarded,
     Refused,
     Way,
     guarded_cluster,
 )
 
-WAYS: Final[tuple[Way, ...]] = ("grpc", "gateway")
 READERS: Final = ("root", "alice", "reader")
 WRITERS: Final = ("root", "alice", "writer")
 BOTH: Final = ("root", "alice")
@@ -190,22 +191,26 @@ TABLE: Final = (*KEYS, *LEASES, *NODE, *MANAGEMENT, *RECIPES)
 @pytest.fixture(scope="module")
 def guarded() -> Iterator[Guarded]:
     with guarded_cluster(3) as made:
+        made.tokens["forger"] = "abcdefghijklmnop.1"
         yield made
 
 
-def judge(guarded: Guarded, way: Way, node: Node, lines: tuple[Line, ...] = TABLE) -> None:
-    """Make every call as every user, without a token, and with an invalid token."""
+def judge(guarded: Guarded, way: Way, node: Node) -> None:
+    assert [] == misjudged(TABLE, partial(outcome, guarded, way, node))
+
+
+def misjudged(lines: tuple[Line, ...], attempt: Callable[[str, Line], str]) -> list[str]:
+    """Make every call as every user, without a token, and with an invalid token. Returns the wrong outcomes."""
     wrong = []
-    guarded.tokens["forger"] = "abcdefghijklmnop.1"
     for line in lines:
         for user in (*USERS, NOBODY, "forger"):
             if user in line.spares:
                 continue
-            found = outcome(guarded, way, node, user, line)
+            found = attempt(user, line)
             expected = "may" if user in line.allowed else refusal_of(user)
             if found != expected:
                 wrong.append(f"{line.name} as {user}: {found}, not {expected}")
-    assert not wrong
+    return wrong
 
 
 def outcome(guarded: Guarded, way: Way, node: Node, user: str, line: Line) -> str:
@@ -234,35 +239,19 @@ def test_every_stream_needs_its_documented_permission(guarded: Guarded, way: Way
     judge_streams(guarded, way, guarded.leader() if role == "leader" else guarded.follower())
 
 
-@pytest.mark.parametrize(
-    "service",
-    [
-        "storage",
-        "api",
-        "consensus",
-        "watch",
-    ],
-)
+@pytest.mark.parametrize("service", ["storage", "api", "consensus", "watch"])
 def test_permissions_and_tokens_survive_a_restart(guarded: Guarded, service: Service) -> None:
     leader, follower = guarded.leader(), guarded.follower()
     for node in (leader, follower):
         restart_service(node, service)
     for node in (leader, follower):
-        wait_until(lambda: answers(guarded, node), f"{node.name} answers after the restart of its {service}")  # noqa: B023 - called in its turn
+        wait_until(lambda: guarded.is_serving(node), f"{node.name} answers after the restart of its {service}")  # noqa: B023 - called in its turn
     doors = [(way, node) for way in WAYS for node in (leader, follower)]
     with ThreadPoolExecutor(len(doors)) as threads:
         for judged in [threads.submit(judge, guarded, way, node) for way, node in doors]:
             judged.result()
     for way, node in doors:
         judge_streams(guarded, way, node)
-
-
-def answers(guarded: Guarded, node: Node) -> bool:
-    try:
-        guarded.call("gateway", node, "root", "KV/Range", ranged(b"a"))
-    except (Refused, OSError):
-        return False
-    return True
 
 
 def watching(key: bytes, end: bytes = b"") -> rpc_pb2.WatchRequest:
@@ -294,15 +283,7 @@ def judge_streams(guarded: Guarded, way: Way, node: Node) -> None:
     campaign = v3election_pb2.CampaignRequest(name=b"a/e", lease=RECIPES_LEASE, value=b"v")
     guarded.call("grpc", node, "root", "Election/Campaign", campaign)
     guarded.call("grpc", node, "root", "KV/Put", rpc_pb2.PutRequest(key=b"a/leased", lease=ALICES_LEASE))
-    guarded.tokens["forger"] = "abcdefghijklmnop.1"
-    wrong = []
-    for line in STREAMS:
-        for user in (*USERS, NOBODY, "forger"):
-            found = first_word(guarded, way, node, user, line)
-            expected = "may" if user in line.allowed else refusal_of(user)
-            if found != expected:
-                wrong.append(f"{line.name} as {user}: {found}, not {expected}")
-    assert not wrong
+    assert [] == misjudged(STREAMS, partial(first_word, guarded, way, node))
 
 
 def first_word(guarded: Guarded, way: Way, node: Node, user: str, line: Line) -> str:
@@ -353,7 +334,6 @@ def test_members_alarms_and_leases_are_hidden_without_a_login(guarded: Guarded) 
     for method, request in calls:
         for way in WAYS:
             for user, text in ((NOBODY, errors.USER_EMPTY.text), ("forger", errors.INVALID_AUTH_TOKEN.text)):
-                guarded.tokens["forger"] = "abcdefghijklmnop.1"
                 with pytest.raises(Refused, match=text):
                     guarded.call(way, guarded.follower(), user, method, request)
     wrong = guarded.call("grpc", guarded.leader(), "root", "Maintenance/Alarm", ALARM())

@@ -2,7 +2,6 @@
 environment or command line. Other users of the machine cannot access the sockets and files.
 """
 
-import http.client
 import os
 import pwd
 import shutil
@@ -13,25 +12,21 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-import grpc
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from harness.callers.rpc import refusal
 from harness.deadlines import wait_until
 from harness.nodes import processes
-from harness.nodes.cluster import SERVICES, restart_service
+from harness.nodes.calls import refused
+from harness.nodes.cluster import SERVICES, fetch, restart_service
 from harness.nodes.servers import Node
 from harness.suite.skips import PRIVILEGES
 from quorate.proto import rpc_pb2
 from quorate.testing.members import marked
-from quorate.testing.ports import HOST
-from tests.cluster.guarded import NOBODY, Guarded, Refused, Way, guarded_cluster
+from tests.cluster.guarded import NOBODY, WAYS, Guarded, Refused, guarded_cluster
 
 PASSWORDS: Final = ("correct-horse-battery-staple", "a-second-horse-that-came-later", "nobody-has-this-password")
-RANGE_A: Final = rpc_pb2.RangeRequest(key=b"a")
-WAYS: Final[tuple[Way, ...]] = ("grpc", "gateway")
 
 
 def private_key(path: Path) -> Path:
@@ -69,18 +64,11 @@ class Busy:
         for service in SERVICES:
             self.guarded.login(self.node, "root")
             restart_service(self.node, service)
-            wait_until(self.is_served, f"the node serves again after the restart of its {service}")
+            wait_until(lambda: self.guarded.is_serving(self.node), f"the node serves after the restart of {service}")
         self.log_in(second)
         for password in (first, wrong, second * 10):
             self.fail_to_log_in(password)
         self.say_nonsense(second)
-
-    def is_served(self) -> bool:
-        try:
-            self.guarded.call("gateway", self.node, "root", "KV/Range", RANGE_A)
-        except (Refused, OSError):
-            return False
-        return True
 
     def log_in(self, password: str) -> None:
         token = self.guarded.login(self.node, "erin", password)
@@ -89,44 +77,34 @@ class Busy:
             caller = self.guarded.grpc(self.node)
             members = "/etcdserverpb.Cluster/MemberList"
             assert caller.channel.unary_unary(members)(b"", timeout=20, metadata=((key, value),))
-            assert self.http("POST", "/v3/cluster/member/list", "{}", {"Authorization": value})[0] == 200
+            answer = fetch(self.node.endpoint, "POST", "/v3/cluster/member/list", "{}", {"Authorization": value})
+            assert answer.status == 200
 
     def fail_to_log_in(self, password: str) -> None:
         for way in WAYS:
             request = rpc_pb2.AuthenticateRequest(name="erin", password=password)
-            with pytest.raises(Refused) as refused:
+            with pytest.raises(Refused) as caught:
                 self.guarded.call(way, self.node, NOBODY, "Auth/Authenticate", request)
-            self.answers.append(refused.value.text)
+            self.answers.append(caught.value.text)
 
     def say_nonsense(self, password: str) -> None:
         """Send malformed requests that contain secrets."""
         token = next(iter(self.tokens))
         for body in (f'{{"name":"erin","password":"{password}"', f'{{"name":1,"password":["{password}"]}}', password):
             for path in ("/v3/auth/authenticate", "/v3/auth/user/add", f"/v3/{token}", f"/{password}"):
-                self.answers.append(self.http("POST", path, body, {"Authorization": f"{token}x"})[1])
+                self.answers.append(fetch(self.node.endpoint, "POST", path, body, {"Authorization": f"{token}x"}).text)
         caller = self.guarded.grpc(self.node)
         for method in ("Auth/Authenticate", "Auth/UserAdd", "KV/Range", "Nothing/There"):
-            with pytest.raises(grpc.RpcError) as caught:
-                caller.channel.unary_unary(f"/etcdserverpb.{method}")(
-                    b"\x0a\xff" + password.encode(), timeout=20, metadata=(("token", f"{token}x"),)
-                )
-            self.answers.append(refusal(caught.value)[1])
-
-    def http(self, verb: str, path: str, body: str | None, headers: dict[str, str]) -> tuple[int, str]:
-        connection = http.client.HTTPConnection(HOST, self.node.client_port, timeout=20)
-        try:
-            connection.request(verb, path, body, headers)
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
-        finally:
-            connection.close()
+            call = caller.channel.unary_unary(f"/etcdserverpb.{method}")
+            _, text = refused(call, b"\x0a\xff" + password.encode(), timeout=20, metadata=(("token", f"{token}x"),))
+            self.answers.append(text)
 
     def shown(self) -> dict[str, bytes]:
         """Collect everything visible to anyone except the caller."""
         found = {"answers": "\n".join(self.answers).encode(), "log": self.node.log_path.read_bytes()}
         for page in ("/metrics", "/debug/vars", "/openapi.json", "/health", "/version", "/nothing"):
             headers = {"Authorization": next(iter(self.tokens))}
-            found[page] = self.http("GET", page, None, headers)[1].encode()
+            found[page] = fetch(self.node.endpoint, "GET", page, None, headers).text.encode()
         for pid in marked(self.node.mark):
             found[f"command line of {pid}"] = processes.command_line(pid).encode()
             found[f"environment of {pid}"] = Path(f"/proc/{pid}/environ").read_bytes()
@@ -139,8 +117,7 @@ def test_no_file_log_or_metric_contains_a_secret(guarded: Guarded) -> None:
     secrets = {text.encode() for text in (*PASSWORDS, *busy.tokens)}
     shown = busy.shown()
     assert [name for name, text in shown.items() if any(secret in text for secret in secrets)] == []
-    run_directory = (busy.node.data_dir / "run").resolve()
-    files = [path for path in (*busy.node.data_dir.rglob("*"), *run_directory.rglob("*")) if path.is_file()]
+    files = [path for path in places(busy.node) if path.is_file()]
     passwords = [text.encode() for text in PASSWORDS]
     assert [str(path) for path in files if any(text in path.read_bytes() for text in passwords)] == []
     if any(token.count(".") == 2 for token in busy.tokens):  # JWT are not stored by any process

@@ -1,7 +1,6 @@
 """Auth on a running cluster: permissions revoked under load, tokens kept alive by use, logins, secrets."""
 
 import base64
-import http.client
 import json
 import threading
 import time
@@ -19,12 +18,13 @@ from google.protobuf.message import Message
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
 from harness.nodes import servers
-from harness.nodes.cluster import quorate_cluster, restart_service
+from harness.nodes.calls import ask, enable_auth, hash_of, login, put
+from harness.nodes.cluster import page, quorate_cluster, restart_service, single_node
 from harness.nodes.servers import Node
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.testing.ports import HOST
 from quorate.wire import errors
-from tests.cluster.guarded import NOBODY, PASSWORD, Guarded, Refused, Way, guarded_cluster
+from tests.cluster.guarded import NOBODY, PASSWORD, WAYS, Guarded, Refused, Way, guarded_cluster
 
 PUT_A = rpc_pb2.PutRequest(key=b"a", value=b"1")
 RANGE_A = rpc_pb2.RangeRequest(key=b"a")
@@ -77,13 +77,12 @@ def load(guarded: Guarded, node: Node, way: Way, method: str, served: list[float
 @pytest.mark.parametrize("what", TAKEN_AWAY)
 def test_no_request_is_served_after_its_permission_was_revoked(guarded: Guarded, what: str) -> None:
     (take, away), given_back = TAKEN_AWAY[what]
-    ways: tuple[Way, ...] = ("grpc", "gateway")
     guarded.login(guarded.cluster.nodes[0], "alice")
     stop = threading.Event()
     served: dict[str, list[float]] = {}
     threads = []
     for node in guarded.cluster.nodes:
-        for way, method in product(ways, REQUESTS):
+        for way, method in product(WAYS, REQUESTS):
             begun = served[f"{method} over {way} at {node.name}"] = []
             threads.append(threading.Thread(target=load, args=(guarded, node, way, method, begun, stop)))
     for thread in threads:
@@ -155,8 +154,7 @@ def test_a_failed_login_reveals_no_more_than_with_etcd(guarded: Guarded, user: s
         carol = rpc_pb2.AuthUserAddRequest(name=user, options=options)  # type: ignore[arg-type]
         guarded.as_root("Auth/UserAdd", carol)
     request = rpc_pb2.AuthenticateRequest(name=user, password=password)
-    ways: tuple[Way, ...] = ("grpc", "gateway")
-    for way in ways:
+    for way in WAYS:
         with pytest.raises(Refused) as refused:
             guarded.call(way, guarded.cluster.nodes[2], NOBODY, "Auth/Authenticate", request)
         assert text == refused.value.text
@@ -190,12 +188,7 @@ def test_etcd3gw_logs_in_and_is_served(guarded: Guarded) -> None:
 def test_pages_and_probes_need_no_login(guarded: Guarded) -> None:
     for node in guarded.cluster.nodes:
         for path in ("/health", "/livez", "/readyz", "/version", "/metrics"):
-            connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
-            connection.request("GET", path)
-            response = connection.getresponse()
-            assert (path, response.status) == (path, 200)
-            response.read()
-            connection.close()
+            assert 200 == page(node, path)[0], path
 
 
 def test_short_lived_tokens_stay_valid_while_they_are_used() -> None:
@@ -237,39 +230,27 @@ def test_a_jwt_is_valid_on_every_member_until_auth_changes(tmp_path: Path) -> No
 
 
 def test_an_unusable_auth_token_setting_ends_the_node_with_a_sentence() -> None:
-    with servers.cluster(servers.quorate(), 1, flags=("--auth-token=jwt,sign-method=ES256",)) as cluster:
-        node = cluster.nodes[0]
+    with single_node("--auth-token=jwt,sign-method=ES256", ready=False) as node:
         node.start()
-        wait_until(lambda: node.process is not None and node.process.poll() == 1, "the node has ended")
+        assert 1 == node.wait_ended()
         assert "cannot use --auth-token: --auth-token jwt with sign-method ES256 needs a key file" in node.log_tail()
 
 
 def test_members_agree_if_auth_is_enabled_between_writes() -> None:
     """etcd #14571: a restarted member checked permissions by other rules than its peers."""
     with quorate_cluster(3) as three:
-        leader = three.leader()
-        with calling(leader.endpoint) as root:
-            root.unary("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="root", password="r"))
-            root.unary("Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="root"))
-            root.unary("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root"))
-            root.unary("Auth/AuthEnable", rpc_pb2.AuthEnableRequest())
-            request = rpc_pb2.AuthenticateRequest(name="root", password="r")
-            token = root.unary("Auth/Authenticate", request).token
-        follower = next(node for node in three.nodes if node is not leader)
+        leader, follower, _ = three.leader_first()
+        ask(leader, "Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="root"))
+        enable_auth(leader, "r")
+        token = login(leader, "root", "r")
         follower.kill()
         follower.start()
-        header = (("token", token),)
-        with calling(leader.endpoint, header) as known:
+        with calling(leader.endpoint, (("token", token),)) as known:
             for number in range(100):
-                write = rpc_pb2.PutRequest(key=b"k%d" % number, value=b"v")
-                last = known.unary("KV/Put", write).header.revision
+                last = put(known, b"k%d" % number)
             known.unary("Auth/AuthDisable", rpc_pb2.AuthDisableRequest())
-        hashes = set()
-        for node in three.nodes:
-            node.wait_ready()
-            with calling(node.endpoint) as caller:
-                hashes.add(caller.unary("Maintenance/HashKV", rpc_pb2.HashKVRequest(revision=last)).hash)
-        assert len(hashes) == 1
+        three.wait_ready()
+        assert len({hash_of(node, last) for node in three.nodes}) == 1
 
 
 def promoted(guarded: Guarded, node: Node, number: int) -> bool:

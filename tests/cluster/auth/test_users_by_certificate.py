@@ -1,38 +1,36 @@
 """Users without a password: on gRPC and below /v1, the common name of a verified certificate identifies the caller."""
 
-import http.client
-import json
-import os
-import shutil
 import ssl
-import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import product
-from pathlib import Path
+from typing import Any
 
-import grpc
 import httpx
 import pytest
 from google.protobuf.message import Message
 from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
 
-from harness.callers.rpc import refusal
+from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.calls import refused
+from harness.nodes.cluster import single_node
+from harness.nodes.processes import running
 from harness.nodes.proxies import proxy
+from harness.nodes.secure import client_flags, issue, serve_tls
 from harness.nodes.servers import Node
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.testing.ports import free_port
 from quorate.wire import errors
-from tests.cluster.nginx import NGINX
+from tests.cluster.nginx import NGINX, reverse_proxy
 
 TIMEOUT_S = 20.0
+DENIED = ("PERMISSION_DENIED", errors.PERMISSION_DENIED.text)
 ALICE = rpc_pb2.AuthUserAddRequest(name="alice", options={"no_password": True})  # type: ignore[arg-type]
 A_TO_B = auth_pb2.Permission(permType=auth_pb2.Permission.READWRITE, key=b"a", range_end=b"b")
 
@@ -44,30 +42,10 @@ class Door:
     node: Node
     authority: Authority
 
-    def call(self, name: str, method: str, request: Message, *metadata: tuple[str, str]) -> bytes:
+    def call(self, name: str, method: str, request: Message, *metadata: tuple[str, str]) -> Any:
         """Make a call as the user named in a certificate. Raises grpc.RpcError."""
-        certificate, key = self.files(name)
-        credentials = grpc.ssl_channel_credentials(
-            self.authority.ca_file.read_bytes(), Path(key).read_bytes(), Path(certificate).read_bytes()
-        )
-        with grpc.secure_channel(self.node.endpoint, credentials) as channel:
-            answer: bytes = channel.unary_unary(f"/etcdserverpb.{method}")(
-                request.SerializeToString(), timeout=TIMEOUT_S, metadata=metadata
-            )
-            return answer
-
-    def post(self, name: str, path: str) -> tuple[int, str]:
-        """POST {} over HTTP/1.1 as the user named in a certificate. Returns status and message."""
-        context = self.context(name)
-        host, _, port = self.node.endpoint.rpartition(":")
-        connection = http.client.HTTPSConnection(host, int(port), timeout=TIMEOUT_S, context=context)
-        try:
-            connection.request("POST", path, '{"key":"YQ=="}')
-            answer = connection.getresponse()
-            text = answer.read().decode()
-        finally:
-            connection.close()
-        return answer.status, json.loads(text)["message"] if text.startswith("{") else text
+        with calling(self.node.endpoint, metadata, self.authority.credentials(*self.files(name))) as caller:
+            return caller.unary(method, request)
 
     def browser(self, name: str, http2: bool = False) -> httpx.Client:
         """A client of /v1 with this certificate."""
@@ -75,35 +53,23 @@ class Door:
         return httpx.Client(base_url=url, verify=self.context(name), timeout=TIMEOUT_S, http2=http2)
 
     def context(self, name: str) -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=str(self.authority.ca_file))
-        context.load_cert_chain(*self.files(name))
-        return context
+        return self.authority.dialler(*self.files(name))
 
     def files(self, name: str) -> tuple[str, str]:
         certificate, key, _ = self.authority.files(name, Subject(name), Purpose.CLIENT)
         return certificate, key
 
 
-def fails(call: Callable[[], object]) -> str:
-    with pytest.raises(grpc.RpcError) as failure:
-        call()
-    return refusal(failure.value)[1]
-
-
 @pytest.fixture(scope="module")
 def door(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Door]:
     directory = tmp_path_factory.mktemp("certificates")
     authority = Authority(directory, "good")
-    certificate, key, _ = authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
-    with quorate_cluster(1, ready=False) as cluster:
-        node = cluster.nodes[0]
-        url = f"https://{node.endpoint}"
-        node.flags += (f"--cert-file={certificate}", f"--key-file={key}", "--bcrypt-cost=4", "--client-cert-auth")
-        node.flags += (f"--trusted-ca-file={authority.ca_file}",)
-        node.flags += (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
-        node.start()
+    with single_node("--bcrypt-cost=4", ready=False) as node:
         made = Door(node, authority)
-        wait_until(lambda: _serves(made), "the node serves")
+        issue(authority, node)
+        serve_tls(node, *client_flags(authority, node))
+        node.context = made.context("setup")
+        node.start_and_wait()
         for method, request in (
             ("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="root", password="secret")),
             ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")),
@@ -117,47 +83,36 @@ def door(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Door]:
         yield made
 
 
-def _serves(door: Door) -> bool:
-    try:
-        door.call("setup", "KV/Range", rpc_pb2.RangeRequest(key=b"a"))
-    except grpc.RpcError:
-        return False
-    return True
-
-
 def test_a_certificate_identifies_its_user(door: Door) -> None:
     door.call("alice", "KV/Put", rpc_pb2.PutRequest(key=b"a", value=b"1"))
     outside = rpc_pb2.PutRequest(key=b"z", value=b"1")
-    assert fails(lambda: door.call("alice", "KV/Put", outside)) == errors.PERMISSION_DENIED.text
-    assert fails(lambda: door.call("alice", "Auth/UserList", rpc_pb2.AuthUserListRequest())) == (
-        errors.PERMISSION_DENIED.text
-    )
+    assert refused(door.call, "alice", "KV/Put", outside) == DENIED
+    assert refused(door.call, "alice", "Auth/UserList", rpc_pb2.AuthUserListRequest()) == DENIED
     door.call("root", "Auth/UserList", rpc_pb2.AuthUserListRequest())
 
 
 def test_a_certificate_without_a_user_permits_only_the_member_list(door: Door) -> None:
     request = rpc_pb2.RangeRequest(key=b"a")
-    assert fails(lambda: door.call("stranger", "KV/Range", request)) == errors.PERMISSION_DENIED.text
+    assert refused(door.call, "stranger", "KV/Range", request) == DENIED
     door.call("stranger", "Cluster/MemberList", rpc_pb2.MemberListRequest())
     door.call("stranger", "Auth/AuthStatus", rpc_pb2.AuthStatusRequest())
 
 
 def test_a_token_wins_over_a_certificate_and_an_invalid_one_fails(door: Door) -> None:
     login = rpc_pb2.AuthenticateRequest(name="root", password="secret")
-    token = rpc_pb2.AuthenticateResponse.FromString(door.call("alice", "Auth/Authenticate", login)).token
+    token = door.call("alice", "Auth/Authenticate", login).token
     door.call("alice", "KV/Put", rpc_pb2.PutRequest(key=b"z", value=b"1"), ("token", token))
     for name in ("alice", "root", "stranger"):
-        for call in ("KV/Put", "KV/Range"):
-            request = rpc_pb2.PutRequest(key=b"a") if call == "KV/Put" else rpc_pb2.RangeRequest(key=b"a")
-            refused = fails(lambda: door.call(name, call, request, ("token", "nonsense.1")))  # noqa: B023 - called at once
-            assert refused == errors.INVALID_AUTH_TOKEN.text
+        for method, request in (("KV/Put", rpc_pb2.PutRequest(key=b"a")), ("KV/Range", rpc_pb2.RangeRequest(key=b"a"))):
+            _, text = refused(door.call, name, method, request, ("token", "nonsense.1"))
+            assert text == errors.INVALID_AUTH_TOKEN.text
 
 
 def test_a_revoked_permission_ends_for_certificates_too(door: Door) -> None:
     put = rpc_pb2.PutRequest(key=b"a", value=b"1")
     door.call("alice", "KV/Put", put)
     door.call("root", "Auth/UserRevokeRole", rpc_pb2.AuthUserRevokeRoleRequest(name="alice", role="a"))
-    assert fails(lambda: door.call("alice", "KV/Put", put)) == errors.PERMISSION_DENIED.text
+    assert refused(door.call, "alice", "KV/Put", put) == DENIED
     door.call("root", "Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="alice", role="a"))
     door.call("alice", "KV/Put", put)
 
@@ -178,7 +133,6 @@ def test_a_forwarded_request_does_not_run_as_the_user_of_the_certificate(door, h
 
 
 def test_nginx_with_its_default_settings_does_not_lend_its_user(door, tmp_path):
-    nginx = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin") or pytest.skip("apt-get install nginx")
     cert, key, _ = door.authority.files("nginx", Subject("nginx", ("127.0.0.1",)), Purpose.SERVER)
     as_root = "proxy_ssl_certificate {}; proxy_ssl_certificate_key {}; proxy_pass".format(*door.files("root"))
     ports = {"port": free_port(), "member": door.node.client_port}
@@ -186,17 +140,14 @@ def test_nginx_with_its_default_settings_does_not_lend_its_user(door, tmp_path):
     (tmp_path / "settings").write_text(settings.replace("proxy_pass", as_root))
     url = f"https://127.0.0.1:{ports['port']}"
     with (
-        subprocess.Popen([nginx, "-c", tmp_path / "settings"]) as process,
+        running([reverse_proxy("nginx"), "-c", tmp_path / "settings"]),
         httpx.Client(base_url=url, verify=door.authority.dialler(), timeout=TIMEOUT_S) as visitor,
     ):
-        try:
-            wait_until((tmp_path / "nginx.pid").exists, "nginx listens")
-            assert visitor.get("/v1/keys").status_code == 401
-            token = visitor.post("/v1/session", json={"name": "root", "password": "secret"}).json()["token"]
-            assert visitor.get("/v1/keys", headers={"Authorization": token}).status_code == 200
-            assert visitor.get("/v2/keys", headers={"Sec-Fetch-Site": "cross-site"}).status_code == 403
-        finally:
-            process.terminate()
+        wait_until((tmp_path / "nginx.pid").exists, "nginx listens")
+        assert visitor.get("/v1/keys").status_code == 401
+        token = visitor.post("/v1/session", json={"name": "root", "password": "secret"}).json()["token"]
+        assert visitor.get("/v1/keys", headers={"Authorization": token}).status_code == 200
+        assert visitor.get("/v2/keys", headers={"Sec-Fetch-Site": "cross-site"}).status_code == 403
 
 
 def test_a_page_of_another_origin_cannot_use_the_certificate(door):
@@ -211,9 +162,10 @@ def test_a_page_of_another_origin_cannot_use_the_certificate(door):
 
 
 def test_the_gateway_rejects_certificates_with_a_common_name(door: Door) -> None:
-    status, text = door.post("alice", "/v3/kv/range")
-    assert status == 400
-    assert "CommonName of client sending a request against gateway will be ignored" in text
+    with door.browser("alice") as alice:
+        answer = alice.post(f"https://{door.node.endpoint}/v3/kv/range", content='{"key":"YQ=="}')
+    assert answer.status_code == 400
+    assert "CommonName of client sending a request against gateway will be ignored" in answer.text
 
 
 def test_a_page_of_another_origin_reaches_no_api_with_the_certificate(door):

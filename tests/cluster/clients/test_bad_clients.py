@@ -12,23 +12,27 @@ import random
 import socket
 import struct
 from collections.abc import Iterator
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import grpc
 import pytest
 
 from harness import seeds
-from harness.callers.rpc import Caller, calling, refusal
+from harness.callers.rpc import Caller, calling
 from harness.deadlines import wait_until
-from harness.nodes.cluster import SERVICES, quorate_cluster, service_pids
+from harness.faults.floods import call_head_frame
+from harness.nodes.calls import outcome, refused
+from harness.nodes.cluster import SERVICES, fetch, service_pids
+from harness.nodes.processes import resident_bytes
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
+from quorate.proto.frames import DATA, PREFACE, frame, settings
 from quorate.testing.ports import HOST
 from quorate.wire import errors
 
 MIB = 1 << 20
-PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-SETTINGS = b"\0\0\0\x04\0\0\0\0\0"
+OPENING = PREFACE + settings({})
 ANSWER_BYTES = 20 * MIB
 MALFORMED = b"\x0a\xff\xff\xff\xff\x0f!"  # a field much longer than the remaining data
 DEAF = 10
@@ -37,14 +41,7 @@ GROWTH_BYTES_MAX = (
 ) * ANSWER_BYTES + 100 * MIB  # of the api process: one answer for each client that does not read, and one in parts
 ANSWER_S = 60.0  # not a guarantee: 200 MiB are in transit meanwhile, and other tests may share the machine
 SEED = seeds.fixed(2025)
-DATA = 0  # the frame type of messages
 FRAME_HEAD_BYTES = 9
-
-
-@pytest.fixture(scope="module")
-def node() -> Iterator[Node]:
-    with quorate_cluster(1) as cluster:
-        yield cluster.nodes[0]
 
 
 @pytest.fixture
@@ -64,11 +61,6 @@ def put(caller: Caller, key: bytes, value: bytes) -> None:
     caller.unary("KV/Put", rpc_pb2.PutRequest(key=key, value=value), ANSWER_S)
 
 
-def resident_bytes(pid: int) -> int:
-    status = Path(f"/proc/{pid}/status").read_text()
-    return int(next(line for line in status.splitlines() if line.startswith("VmRSS")).split()[1]) * 1024
-
-
 def connected(node: Node) -> socket.socket:
     return socket.create_connection((HOST, node.client_port), timeout=20.0)
 
@@ -76,31 +68,16 @@ def connected(node: Node) -> socket.socket:
 def rest_of(connection: socket.socket) -> bytes:
     """Read the node's output until it closes the connection."""
     heard = b""
-    try:
+    with suppress(ConnectionResetError):
         while data := connection.recv(65536):
             heard += data
-    except ConnectionResetError:
-        pass
     return heard
 
 
 def call_frames(path: bytes, body: bytes, *, end: bool = True) -> bytes:
     """Encode one gRPC call on stream 1 of a new connection, with literal headers."""
-    fields = [
-        (b":method", b"POST"),
-        (b":scheme", b"http"),
-        (b":path", path),
-        (b":authority", b"x"),
-        (b"content-type", b"application/grpc"),
-        (b"te", b"trailers"),
-    ]
-    block = b"".join(b"\0" + bytes((len(k),)) + k + bytes((len(v),)) + v for k, v in fields)
     data = struct.pack(">BI", 0, len(body)) + body
-    return PREFACE + SETTINGS + frame(1, 4, 1, block) + frame(0, int(end), 1, data)
-
-
-def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
-    return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
+    return OPENING + call_head_frame(1, path) + frame(DATA, int(end), 1, data)
 
 
 def frame_kinds(octets: bytes) -> list[int]:
@@ -127,13 +104,7 @@ def unary_methods() -> list[str]:
 
 
 def test_malformed_protobuf_is_an_error_of_its_call(node: Node, bystander: Caller) -> None:
-    answers = {}
-    for method in unary_methods():
-        try:
-            bystander.raw(method, MALFORMED)
-            answers[method] = ("OK", "")
-        except grpc.RpcError as error:
-            answers[method] = refusal(error)
+    answers = {method: outcome(bystander.raw, method, MALFORMED) for method in unary_methods()}
     expected = (errors.MALFORMED_REQUEST.code.name, errors.MALFORMED_REQUEST.text)
     assert {method: answer for method, answer in answers.items() if answer != expected} == {}
 
@@ -141,9 +112,7 @@ def test_malformed_protobuf_is_an_error_of_its_call(node: Node, bystander: Calle
 @pytest.mark.parametrize("method", ["Watch/Watch", "Lease/LeaseKeepAlive"])
 def test_malformed_protobuf_ends_its_stream(node: Node, bystander: Caller, method: str) -> None:
     call = bystander.channel.stream_stream(f"/etcdserverpb.{method}")(iter([MALFORMED]), timeout=20)
-    with pytest.raises(grpc.RpcError) as caught:
-        list(call)
-    assert refusal(caught.value)[0] == "INTERNAL"
+    assert refused(list, call)[0] == "INTERNAL"
 
 
 def test_bytes_of_no_known_protocol_end_their_connection(node: Node, bystander: Caller) -> None:
@@ -163,7 +132,7 @@ def test_random_frames_end_their_connection(node: Node, bystander: Caller) -> No
                 frame(dice.randrange(12), dice.randrange(256), dice.randrange(6), dice.randbytes(dice.randrange(40)))
                 for _ in range(20)
             ]
-            connection.sendall(PREFACE + SETTINGS + b"".join(frames))
+            connection.sendall(OPENING + b"".join(frames))
             connection.shutdown(socket.SHUT_WR)
             assert DATA not in frame_kinds(rest_of(connection))  # no part of it was a call
 
@@ -172,26 +141,19 @@ def test_random_frames_end_their_connection(node: Node, bystander: Caller) -> No
 
 
 def test_a_message_over_the_limit_is_refused(node: Node, bystander: Caller) -> None:
-    with pytest.raises(grpc.RpcError) as caught:
-        put(bystander, b"large", b"x" * (2 * MIB))
-    assert refusal(caught.value)[0] == "RESOURCE_EXHAUSTED"
-    with pytest.raises(grpc.RpcError) as caught:
-        put(bystander, b"large", b"x" * (1_572_864 + 1))
-    assert refusal(caught.value) == ("INVALID_ARGUMENT", "etcdserver: request is too large")
+    assert refused(put, bystander, b"large", b"x" * (2 * MIB))[0] == "RESOURCE_EXHAUSTED"
+    found = refused(put, bystander, b"large", b"x" * (1_572_864 + 1))
+    assert found == ("INVALID_ARGUMENT", "etcdserver: request is too large")
 
 
 def test_headers_over_the_limit_are_refused(node: Node, bystander: Caller) -> None:
     metadata = tuple((f"x-{number}", "v" * 8000) for number in range(20))
     with calling(node.endpoint, metadata) as caller, pytest.raises(grpc.RpcError):
         put(caller, b"k", b"v")
-    connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
-    connection.request("GET", "/health", headers={f"X-{number}": "v" * 8000 for number in range(50)})
-    try:
-        assert connection.getresponse().status in (400, 431)
-    except (ConnectionError, http.client.HTTPException):
-        pass
-    finally:
-        connection.close()
+    with closing(http.client.HTTPConnection(node.endpoint, timeout=20)) as connection:
+        connection.request("GET", "/health", headers={f"X-{number}": "v" * 8000 for number in range(50)})
+        with suppress(ConnectionError, http.client.HTTPException):
+            assert connection.getresponse().status in (400, 431)
 
 
 def test_an_endless_body_of_the_gateway_is_refused(node: Node, bystander: Caller) -> None:
@@ -207,11 +169,8 @@ def test_an_endless_body_of_the_gateway_is_refused(node: Node, bystander: Caller
 
 @pytest.mark.parametrize("body", [b"{", b"[]", b'{"key": 1}', b'{"key": "Zm9v", "lease": "x"}', b'"\xff"'])
 def test_json_of_the_wrong_kind_is_an_invalid_argument(node: Node, bystander: Caller, body: bytes) -> None:
-    connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
-    connection.request("POST", "/v3/kv/put", body)
-    answer = connection.getresponse()
-    told = json.loads(answer.read())
-    connection.close()
+    answer = fetch(node.endpoint, "POST", "/v3/kv/put", body)
+    told = json.loads(answer.text)
     assert (answer.status, told["code"], told["error"]) == (400, 3, told["message"])
 
 
@@ -223,16 +182,13 @@ def test_a_client_that_never_reads_delays_no_other(node: Node, bystander: Caller
         put(bystander, b"big/%02d" % number, b"x" * MIB)
     everything = rpc_pb2.RangeRequest(key=b"big/", range_end=b"big0")
     request = everything.SerializeToString()
-    deaf = [connected(node) for _ in range(DEAF)]
-    try:
+    with ExitStack() as stack:
+        deaf = [stack.enter_context(connected(node)) for _ in range(DEAF)]
         for connection in deaf:
             connection.sendall(call_frames(b"/etcdserverpb.KV/Range", request))
         for number in range(200):
             put(bystander, b"beside", b"%d" % number)
         assert bystander.unary("KV/Range", everything, ANSWER_S).count == 20
-    finally:
-        for connection in deaf:
-            connection.close()
     bystander.unary("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"big/", range_end=b"big0"))
 
 

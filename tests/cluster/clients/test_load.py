@@ -6,15 +6,15 @@ from base64 import b64encode
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
-from queue import SimpleQueue
 
 import grpc
 import httpx
 import pytest
 
-from harness.callers.rpc import calling, refusal
+from harness.callers.rpc import calling
 from harness.deadlines import wait_until
 from harness.nodes import members, releases
+from harness.nodes.calls import WatchStream, ask, outcome, put
 from harness.nodes.cluster import SERVICES, paused, quorate_cluster, restart_service
 from harness.nodes.secure import Secured, secured_cluster
 from quorate.api.clients.usage import PERIOD_S
@@ -23,7 +23,6 @@ from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
 
 REFUSED = ("RESOURCE_EXHAUSTED", "etcdserver: too many requests")
-PUT = rpc.PutRequest(key=b"/app/prod/x", value=b"v")
 TIMEOUT_S = 30.0
 
 
@@ -85,30 +84,16 @@ def rows_of(ctl, user):
     return {each["api"]: each for each in listed if each["user"] == user}
 
 
-def outcome(caller, method="KV/Put", request=PUT):
-    try:
-        caller.unary(method, request)
-    except grpc.RpcError as error:
-        return refusal(error)
-    return None
-
-
 def is_limited(caller):
-    return any(outcome(caller) == REFUSED for _ in range(20))
+    return any(outcome(put, caller, b"/app/prod/x") == REFUSED for _ in range(20))
 
 
 @contextmanager
 def watching(caller, *keys):
-    requests = SimpleQueue()
-    stream = caller.stream("Watch/Watch", iter(requests.get, None), TIMEOUT_S)
-    try:
+    with WatchStream(caller, TIMEOUT_S) as stream:
         for key in keys:
-            requests.put(rpc.WatchRequest(create_request={"key": key}))
-            assert next(stream).created
-        yield stream
-    finally:
-        requests.put(None)
-        stream.cancel()
+            assert stream.create(key).created
+        yield stream.call
 
 
 def rows_after_calls_of(site, ctl, user):
@@ -196,9 +181,9 @@ def test_a_user_above_the_limit_changes_nothing_but_keeps_leases_health_and_the_
         site.spread_limits()
         revision = caller.unary("KV/Range", rpc.RangeRequest(key=b"large")).header.revision  # uses up a minute
 
-        assert REFUSED == outcome(caller)
+        assert REFUSED == outcome(put, caller, b"/app/prod/x")
         with site.grpc("spent", metadata=(("grpcgateway-accept", "*/*"),)) as disguised:
-            assert REFUSED == outcome(disguised)
+            assert REFUSED == outcome(put, disguised, b"/app/prod/x")
         with pytest.raises(grpc.RpcError, match=REFUSED[1]):
             next(caller.stream("KV/RangeStream", [rpc.RangeRequest(key=b"k")]))
         for method, path, body in (
@@ -221,7 +206,7 @@ def test_a_user_above_the_limit_changes_nothing_but_keeps_leases_health_and_the_
             ("Maintenance/Alarm", rpc.AlarmRequest()),
             ("Cluster/MemberList", rpc.MemberListRequest()),
         ):
-            assert outcome(caller, method, request) is None, request
+            assert outcome(caller.unary, method, request) is None, request
         assert revision == caller.unary("Maintenance/Status", rpc.StatusRequest()).header.revision
         for method, path, body in (
             ("GET", "/health", ""),
@@ -236,7 +221,7 @@ def test_a_user_above_the_limit_changes_nothing_but_keeps_leases_health_and_the_
         ):
             assert http.request(method, path, content=body).is_success, path
         site.spread_limits()
-        assert outcome(caller) is None
+        assert outcome(put, caller, b"/app/prod/x") is None
 
 
 @pytest.mark.parametrize(
@@ -312,8 +297,7 @@ def test_limits_survive_restarts_and_reach_a_new_member_by_a_snapshot(run):
         first = min(segments.glob("*.wal"))
 
         def has_dropped_the_entry():
-            with calling(node.endpoint) as caller:
-                caller.unary("KV/Put", rpc.PutRequest(key=b"k", value=bytes(300_000)))
+            ask(node, "KV/Put", rpc.PutRequest(key=b"k", value=bytes(300_000)))
             return not first.exists()
 
         wait_until(has_dropped_the_entry, "the log no longer has the limit")
@@ -345,5 +329,5 @@ def test_only_the_first_limit_ends_the_way_back_to_the_last_release(run):
         ctl("limit", "set", "a", "--calls=1")
         wait_until(lambda: enforced(third), "the third member has the limit")
         install(releases.release("0.2.0"))
-        wait_until(lambda: members.has_ended(third), "the old version ends")
+        third.wait_ended()
         assert "start the member with version 0.3.0 or newer" in third.log_tail()

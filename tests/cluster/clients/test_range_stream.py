@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import grpc
 import pytest
 
-from harness.callers.rpc import Caller, calling, refusal
+from harness.callers.rpc import Caller, calling
+from harness.nodes.calls import refused
 from harness.nodes.cluster import quorate_cluster
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
@@ -96,9 +96,7 @@ REFUSED = {
 def test_ranges_without_support_for_parts_are_rejected(
     caller: Caller, error: errors.EtcdError, options: dict[str, object]
 ) -> None:
-    with pytest.raises(grpc.RpcError) as refused:
-        parts(caller, **options)
-    assert (error.code.name, error.text) == refusal(refused.value)
+    assert (error.code.name, error.text) == refused(parts, caller, **options)
 
 
 def test_a_compaction_beyond_its_revision_ends_the_stream(caller: Caller) -> None:
@@ -109,7 +107,5 @@ def test_a_compaction_beyond_its_revision_ends_the_stream(caller: Caller) -> Non
     received = [next(stream)]
     revision = caller.unary("KV/Put", rpc_pb2.PutRequest(key=b"later")).header.revision
     caller.unary("KV/Compact", rpc_pb2.CompactionRequest(revision=revision))
-    with pytest.raises(grpc.RpcError) as ended:
-        received.extend(stream)
-    assert (errors.COMPACTED.code.name, errors.COMPACTED.text) == refusal(ended.value)
+    assert (errors.COMPACTED.code.name, errors.COMPACTED.text) == refused(received.extend, stream)
     assert 10 <= sum(len(part.range_response.kvs) for part in received) < 300

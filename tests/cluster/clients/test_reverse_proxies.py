@@ -5,8 +5,6 @@ Each test needs its proxy: `apt-get install caddy haproxy nginx`.
 """
 
 import os
-import shutil
-import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,13 +15,15 @@ import pytest
 
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.cluster import single_node
+from harness.nodes.processes import running
+from harness.nodes.secure import serve_tls
 from harness.nodes.servers import Node
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
 from quorate.testing.ports import free_port
-from tests.cluster.nginx import NGINX
+from tests.cluster.nginx import NGINX, reverse_proxy
 
 CADDY = """
 {{
@@ -75,13 +75,10 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 @pytest.fixture(scope="module", params=["https", "http"])
 def member(request: pytest.FixtureRequest, authority: Authority) -> Iterator[tuple[Node, str]]:
     scheme = str(request.param)
-    with quorate_cluster(1, ready=False) as cluster:
-        node = cluster.nodes[0]
+    with single_node(ready=False) as node:
         if scheme == "https":
             cert, key, _ = authority.files("member", Subject("m", ("localhost", "127.0.0.1")), Purpose.SERVER)
-            urls = f"https://{node.endpoint}"
-            node.flags += (f"--cert-file={cert}", f"--key-file={key}")
-            node.flags += (f"--listen-client-urls={urls}", f"--advertise-client-urls={urls}")
+            serve_tls(node, f"--cert-file={cert}", f"--key-file={key}")
         node.start()
         with httpx.Client(verify=authority.dialler(), base_url=f"{scheme}://{node.endpoint}") as client:
             wait_until(lambda: is_healthy(client), "the member serves")
@@ -98,9 +95,7 @@ def is_healthy(client: httpx.Client) -> bool:
 @contextmanager
 def proxied(name: str, directory: Path, authority: Authority, node: Node, scheme: str) -> Iterator[int]:
     """Run the proxy in front of the member. Yields its port."""
-    program = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
-    if program is None:
-        pytest.skip(f"no {name} here: apt-get install {name}")
+    program = reverse_proxy(name)
     cert, key, _ = authority.files(name, Subject(name, ("localhost", "127.0.0.1")), Purpose.SERVER)
     both = directory / "both.pem"
     both.write_bytes(Path(cert).read_bytes() + Path(key).read_bytes())
@@ -123,17 +118,11 @@ def proxied(name: str, directory: Path, authority: Authority, node: Node, scheme
             check="ssl verify none alpn h2 check check-alpn h2" if secure else "proto h2 check check-proto h2",
         )
     )
-    with (directory / "log").open("w") as log:
-        process = subprocess.Popen(
-            [program, *arguments(str(file))], stdout=log, stderr=log, env={**os.environ, "HOME": str(directory)}
-        )
-    try:
+    command, environment = [program, *arguments(str(file))], {**os.environ, "HOME": str(directory)}
+    with (directory / "log").open("w") as log, running(command, stdout=log, stderr=log, env=environment):
         if name == "haproxy":  # it passes requests on before its first check
             wait_until(lambda: "m1 succeeded" in (directory / "log").read_text(), "haproxy's health check succeeds")
         yield port
-    finally:
-        process.terminate()
-        process.wait(20)
 
 
 @pytest.mark.parametrize("name", COMMANDS)

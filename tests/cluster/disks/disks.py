@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -13,7 +13,6 @@ import pytest
 from harness.suite.skips import PRIVILEGES
 
 DISK_MIB = 24
-SMALL_SEGMENTS = {"QUORATE_WAL_SEGMENT_BYTES": str(1 << 20)}
 
 
 @contextmanager
@@ -33,11 +32,9 @@ def fill(path: Path) -> None:
     """Fill the remaining space."""
     with path.open("wb", buffering=0) as file:
         for size in (1 << 16, 1 << 12):
-            try:
+            with suppress(OSError):
                 while True:
                     file.write(b"\0" * size)
-            except OSError:
-                pass
 
 
 def scribble(path: Path, offset: int, size: int = 64) -> None:

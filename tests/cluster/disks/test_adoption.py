@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import page
+from harness.nodes.servers import restore_flags
 from harness.programs import reference
 
 
@@ -29,10 +29,8 @@ def backup(tmp_path_factory):
 
 
 def restore(cluster, backup, *more) -> None:
-    members = ",".join(f"{node.name}={node.peer_url}" for node in cluster.nodes)
     for node in cluster.nodes:
-        own = ("--name", node.name, "--data-dir", node.data_dir, "--initial-advertise-peer-urls", node.peer_url)
-        run("etcdutl", "snapshot", "restore", backup, *own, "--initial-cluster", members, *more)
+        run("etcdutl", "snapshot", "restore", backup, *restore_flags(node.flags), *more)
 
 
 def test_three_restored_members_form_one_cluster_and_keep_their_originals(backup) -> None:
@@ -83,6 +81,6 @@ def test_a_damaged_restore_is_refused_in_one_sentence_and_stays(backup) -> None:
         restore(cluster, backup)
         os.truncate(node.data_dir / "member/snap/db", 9000)
         node.start()
-        wait_until(lambda: node.process.poll() is not None, "the refusal")
+        node.wait_ended()
         assert node.log_tail().splitlines()[-1].startswith("quorate: cannot take over")
         assert 9000 == (node.data_dir / "member/snap/db").stat().st_size

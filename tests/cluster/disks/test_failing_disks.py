@@ -5,16 +5,13 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 
-from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
-from harness.nodes.servers import Cluster, Node
-from tests.cluster.catching_up import same_everywhere
-from tests.cluster.disks.disks import SMALL_SEGMENTS, small_disk
-from tests.cluster.service import SERVES_WITHIN_S, clients_of, leader_seen_by
+from tests.cluster.catching_up import same_everywhere, small_segments
+from tests.cluster.disks.disks import small_disk
+from tests.cluster.service import SERVES_WITHIN_S, clients_of, wait_replaced
 
 SLOW_S = 0.7  # per sync; below an election timeout, so that no election replaces the leader
 # Python imports a module of this name at startup. The file named in the environment makes syncs slow.
@@ -34,26 +31,19 @@ os.fdatasync = slow
 """
 
 
-def another_leads(cluster: Cluster, victim: Node, own_id: int) -> bool:
-    other = next(node for node in cluster.nodes if node is not victim)
-    return leader_seen_by(other) not in (0, own_id)
-
-
 def test_a_leader_with_a_slow_log_disk_hands_over(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(SITE)
     product = servers.quorate()
     path = f"{tmp_path}:{product.environment['PYTHONPATH']}"
     with product_cluster(product, 3, ready=False) as cluster:
         for node in cluster.nodes:
-            environment = {**product.environment, "PYTHONPATH": path, "SLOW_DISK": str(tmp_path / node.name)}
-            node.product = replace(product, environment=environment)
+            node.product = product.with_environment(PYTHONPATH=path, SLOW_DISK=str(tmp_path / node.name))
         cluster.start()
-        leader = cluster.leader()
+        leader, *others = cluster.leader_first()
         own_id = leader.status()["member_id"]
-        others = [node for node in cluster.nodes if node is not leader]
         with clients_of(others) as writer:
             (tmp_path / leader.name).touch()
-            wait_until(lambda: another_leads(cluster, leader, own_id), "another member leads", SERVES_WITHIN_S)
+            wait_replaced(own_id, others[0])
             writer.wait_for(100, SERVES_WITHIN_S)
             (tmp_path / leader.name).unlink()
         same_everywhere(cluster)
@@ -71,26 +61,21 @@ def read_only(directory: Path) -> Iterator[None]:
 
 
 def test_a_leader_with_a_read_only_disk_blocks_no_client_of_others() -> None:
-    product = servers.quorate()
-    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
-    with product_cluster(product, 3, ready=False) as cluster:
+    with product_cluster(small_segments(), 3, ready=False) as cluster:
         for node in cluster.nodes:
             node.data_dir.mkdir()
         with small_disk(cluster.nodes[0].data_dir / "probe"):  # skips where nothing can be mounted
             pass
         cluster.start()
-        leader = cluster.leader()
+        leader, *others = cluster.leader_first()
         own_id = leader.status()["member_id"]
-        others = [node for node in cluster.nodes if node is not leader]
         with clients_of(others) as writer:
             with read_only(leader.data_dir / "member"):
                 leader.kill()
                 leader.start()
-                assert leader.process is not None
-                assert leader.process.wait(60) == 1, "it ends with one sentence"
+                assert leader.wait_ended(60) == 1, "it ends with one sentence"
                 assert "Read-only file system" in leader.log_tail() or "read-only" in leader.log_tail()
-                wait_until(lambda: another_leads(cluster, leader, own_id), "another member leads", SERVES_WITHIN_S)
+                wait_replaced(own_id, others[0])
                 writer.wait_for(100, SERVES_WITHIN_S)
-            leader.start()
-            leader.wait_ready()
+            leader.start_and_wait()
         same_everywhere(cluster)

@@ -10,14 +10,14 @@ from contextlib import contextmanager
 import grpc
 import pytest
 
-from harness.callers.rpc import calling
 from harness.deadlines import wait_until
+from harness.nodes.calls import ask, get, put
 from harness.nodes.cluster import page, quorate_cluster
 from harness.nodes.servers import Node
 from quorate.consensus.recovery.lost_log import PROBLEM
 from quorate.proto import rpc_pb2
 from tests.cluster.disks.healing import RECOVERIES, everything_is_there, heals, voters, wal_of
-from tests.cluster.writing import get, put, writing
+from tests.cluster.writing import writing
 
 VALUE = b"v" * 1500
 
@@ -49,8 +49,7 @@ def errors_of(node: Node) -> list[str]:
 
 def test_a_member_whose_disk_lost_acknowledged_writes_heals_and_votes() -> None:
     with quorate_cluster(3) as cluster:
-        leader = cluster.leader()
-        victim, third = (node for node in cluster.nodes if node is not leader)
+        leader, victim, third = cluster.leader_first()
         before = voters(cluster)
         put(leader, b"before", b"1")
         with writing(cluster) as writer:
@@ -69,8 +68,7 @@ def test_a_member_whose_disk_lost_acknowledged_writes_heals_and_votes() -> None:
 def test_damage_to_an_acknowledged_last_batch_is_detected() -> None:
     """Recovery treats the batch as a torn write, unless the log was idle long enough to be marked as complete."""
     with quorate_cluster(3) as cluster:
-        leader = cluster.leader()
-        victim = next(node for node in cluster.nodes if node is not leader)
+        leader, victim, _ = cluster.leader_first()
         for number in range(5):
             put(leader, b"k%d" % number, VALUE)
         wait_until(lambda: get(victim, b"k4", serializable=True) == VALUE, "the member has the last write")
@@ -78,21 +76,20 @@ def test_damage_to_an_acknowledged_last_batch_is_detected() -> None:
         spoil_last_batch(victim)
         victim.start()
         heals(cluster, victim)
-        wait_until(lambda: "recovered from the others" in victim.log_path.read_text(), "the member has recovered")
+        victim.wait_logged("recovered from the others")
 
 
 def test_without_a_majority_a_healing_member_reports_the_reason() -> None:
     with quorate_cluster(3) as cluster:
-        leader = cluster.leader()
-        victim, third = (node for node in cluster.nodes if node is not leader)
+        leader, victim, third = cluster.leader_first()
         with lying_disk(victim):
             for number in range(5):
                 put(leader, b"k%d" % number, VALUE)
             wait_until(lambda: get(victim, b"k4", serializable=True) == VALUE, "the member has the last write")
         victim.start()
-        wait_until(lambda: "starting again to recover" in victim.log_path.read_text(), "the loss is noticed")
+        victim.wait_logged("starting again to recover")
         third.kill()
-        wait_until(lambda: "waiting for the others" in victim.log_path.read_text(), "the member waits")
+        victim.wait_logged("waiting for the others")
         wait_until(lambda: PROBLEM in errors_of(victim), "its status says why")
         wait_until(lambda: victim.metric("quorate_recovering") == 1, "its metrics say so, too")
         third.start()
@@ -103,8 +100,7 @@ def test_without_a_majority_a_healing_member_reports_the_reason() -> None:
 def test_a_log_older_than_its_database_elects_no_outdated_leader() -> None:
     """The log's disk returns to its state before the writes, and the only other running member was away meanwhile."""
     with quorate_cluster(3) as cluster:
-        leader = cluster.leader()
-        victim, third = (node for node in cluster.nodes if node is not leader)
+        leader, victim, third = cluster.leader_first()
         third.kill()
         old = victim.directory / "old log"
         shutil.copytree(wal_of(victim), old, ignore=shutil.ignore_patterns("spare*"))
@@ -117,7 +113,7 @@ def test_a_log_older_than_its_database_elects_no_outdated_leader() -> None:
         old.rename(wal_of(victim))
         third.start()
         victim.start()
-        wait_until(lambda: "storage has applied entry" in victim.log_path.read_text(), "the loss is noticed")
+        victim.wait_logged("storage has applied entry")
         wait_until(lambda: PROBLEM in errors_of(victim), "its status says why it does not vote")
         leader.start()
         heals(cluster, victim)
@@ -128,8 +124,7 @@ def test_a_log_older_than_its_database_elects_no_outdated_leader() -> None:
 def test_a_database_of_another_history_is_replaced() -> None:
     """One member continues alone. Another one returns with an empty log and the database of the old cluster."""
     with quorate_cluster(3) as cluster:
-        leader = cluster.leader()
-        alone, stray = (node for node in cluster.nodes if node is not leader)
+        leader, alone, stray = cluster.leader_first()
         put(leader, b"both", b"1")
         wait_until(lambda: get(alone, b"both", serializable=True) is not None, "the member has the write")
         alone.kill()
@@ -139,22 +134,18 @@ def test_a_database_of_another_history_is_replaced() -> None:
             node.stop()
         flags = alone.flags
         alone.flags = (*flags, "--force-new-cluster")
-        alone.start()
-        alone.wait_ready()
+        alone.start_and_wait()
         alone.stop()
         alone.flags = flags
-        alone.start()
-        alone.wait_ready()
+        alone.start_and_wait()
         for number in range(5):
             put(alone, b"new%d" % number, b"1")
-        with calling(alone.endpoint) as caller:
-            caller.unary("Cluster/MemberAdd", rpc_pb2.MemberAddRequest(peerURLs=[stray.peer_url]))
+        ask(alone, "Cluster/MemberAdd", rpc_pb2.MemberAddRequest(peerURLs=[stray.peer_url]))
         shutil.rmtree(wal_of(stray))
         place = stray.flags.index("--initial-cluster") + 1
         both = f"{alone.name}={alone.peer_url},{stray.name}={stray.peer_url}"
         stray.flags = (*stray.flags[:place], both, *stray.flags[place + 1 :], "--initial-cluster-state", "existing")
-        stray.start()
-        stray.wait_ready()
+        stray.start_and_wait()
         assert get(stray, b"new4") == b"1"
         assert get(stray, b"old0") is None
         assert "is of another history than the log" in stray.log_path.read_text()
@@ -175,7 +166,7 @@ def test_a_founder_with_an_emptied_disk_elects_no_outdated_leader() -> None:
         emptied.start()
         wait_until(lambda: any(wal_of(emptied).glob("*.wal")), "it founds the cluster again")
         away.start()
-        wait_until(lambda: "was started before" in emptied.log_path.read_text(), "it hears that it was started before")
+        emptied.wait_logged("was started before")
         knows.start()
         heals(cluster, emptied)
         for node in cluster.nodes:
@@ -188,8 +179,7 @@ def test_members_with_two_histories_stop_with_an_error() -> None:
         old, *emptied = cluster.nodes
         for number in range(30):
             put(old, b"k%d" % number, b"1")
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         for node in emptied:
             shutil.rmtree(node.data_dir)
             node.start()

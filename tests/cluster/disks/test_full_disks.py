@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
 
-import grpc
 import pytest
 
-from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes import servers
+from harness.nodes.calls import alarms, ask, outcome
 from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
-from tests.cluster.catching_up import same_everywhere
-from tests.cluster.disks.disks import SMALL_SEGMENTS, fill, small_disk
+from tests.cluster.catching_up import same_everywhere, small_segments
+from tests.cluster.disks.disks import fill, small_disk
 
 DISK_MIB = 100  # the log alone keeps 64 MiB
 VALUE = b"v" * 20_000
@@ -26,28 +23,16 @@ WRITES = 150  # more than fits into the existing small log segments
 @contextmanager
 def small_disks() -> Iterator[Cluster]:
     """Three members, each on its own small file system."""
-    product = servers.quorate()
-    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
-    with product_cluster(product, 3, ready=False) as cluster, ExitStack() as disks:
+    with product_cluster(small_segments(), 3, ready=False) as cluster, ExitStack() as disks:
         for node in cluster.nodes:
             disks.enter_context(small_disk(node.data_dir, DISK_MIB))
-        disks.callback(lambda: [node.kill() for node in cluster.nodes])
+        disks.callback(cluster.kill)
         cluster.start()
         yield cluster
 
 
-def alarms(node: Node) -> int:
-    with calling(node.endpoint) as caller:
-        return len(caller.unary("Maintenance/Alarm", rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET)).alarms)
-
-
 def is_put(node: Node) -> bool:
-    with calling(node.endpoint) as caller:
-        try:
-            caller.unary("KV/Put", rpc_pb2.PutRequest(key=b"large", value=VALUE), 8.0)
-        except grpc.RpcError:
-            return False
-    return True
+    return outcome(ask, node, "KV/Put", rpc_pb2.PutRequest(key=b"large", value=VALUE), 8.0) is None
 
 
 def leads(node: Node, others: list[Node]) -> bool:
@@ -57,9 +42,8 @@ def leads(node: Node, others: list[Node]) -> bool:
 @pytest.mark.parametrize("victim_leads", [True, False], ids=["leader", "follower"])
 def test_a_full_disk_of_one_member_affects_no_other(victim_leads: bool) -> None:
     with small_disks() as cluster:
-        leader = cluster.leader()
-        victim = leader if victim_leads else next(node for node in cluster.nodes if node is not leader)
-        others = [node for node in cluster.nodes if node is not victim]
+        victim = cluster.leader() if victim_leads else cluster.follower()
+        others = cluster.others(victim)
         fill(victim.data_dir / "ballast")
         served = [sum(is_put(node) for _ in range(WRITES // 2)) for node in others]
         assert min(served) >= WRITES // 2 - 1, "at most one write fell into the change of leaders"

@@ -6,32 +6,25 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster
+from harness.nodes.calls import ask
 from harness.nodes.servers import Cluster, Node
 from quorate.consensus.recovery.replacement import Claim, NotGranted, claim_sender
 from quorate.proto import rpc_pb2
-from tests.cluster.catching_up import VALUE, same_everywhere, write_much
+from tests.cluster.catching_up import VALUE, forgetful_cluster, same_everywhere, write_much
 from tests.cluster.disks.disks import scribble
 from tests.cluster.disks.healing import HEALS_WITHIN_S, RECOVERIES, everything_is_there, heals, voters, wal_of
 from tests.cluster.writing import Writer, writing
-
-SMALL_SEGMENTS = {"QUORATE_WAL_SEGMENT_BYTES": str(1 << 20)}
 
 
 @pytest.fixture(scope="module")
 def whole() -> Iterator[Cluster]:
     """Three members with few log entries, in small files, under writes."""
-    product = servers.quorate()
-    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
-    with product_cluster(product, 3, "--snapshot-catchup-entries", "20") as cluster:
+    with forgetful_cluster() as cluster:
         write_much(cluster.leader(), 8_000)
         yield cluster
 
@@ -70,7 +63,7 @@ LOG_DAMAGES = [damaged_log, lost_membership]
 def test_a_member_with_a_damaged_log_returns_with_a_new_id_and_votes(
     whole: Cluster, damage: Callable[[Node], None]
 ) -> None:
-    victim = next(node for node in whole.nodes if node is not whole.leader())
+    victim = whole.follower()
     before = voters(whole)
     writer = damaged_and_healed(whole, victim, damage, "log")
     after = voters(whole)
@@ -81,11 +74,9 @@ def test_a_member_with_a_damaged_log_returns_with_a_new_id_and_votes(
 
 
 def test_a_member_that_missed_the_answer_with_its_new_id_votes_again(whole: Cluster) -> None:
-    leader = whole.leader()
-    victim = next(node for node in whole.nodes if node is not leader)
+    leader, victim, _ = whole.leader_first()
     lost_id = victim.status()["member_id"]
-    with calling(leader.endpoint) as caller:
-        cluster_id = caller.unary("Cluster/MemberList", rpc_pb2.MemberListRequest()).header.cluster_id
+    cluster_id = ask(leader, "Cluster/MemberList", rpc_pb2.MemberListRequest()).header.cluster_id
     victim.stop()
     damaged_log(victim)
     claim = Claim(cluster_id, lost_id, (victim.peer_url,))
@@ -102,8 +93,7 @@ def is_granted(leader: Node, claim: Claim) -> bool:
 
 
 def test_a_follower_names_the_leader_to_a_healing_member(whole: Cluster) -> None:
-    leader = whole.leader()
-    follower, victim = (node for node in whole.nodes if node is not leader)
+    leader, follower, victim = whole.leader_first()
     claim = Claim(0, victim.status()["member_id"], (victim.peer_url,))
     with pytest.raises(NotGranted) as refused:
         claim_sender(ssl.create_default_context)(follower.peer_url, claim)
@@ -130,7 +120,7 @@ def damaged_value(node: Node) -> None:
 
 @pytest.mark.parametrize("damage", [damaged_pages, damaged_value])
 def test_a_member_rebuilds_a_damaged_database_and_keeps_its_id(whole: Cluster, damage: Callable[[Node], None]) -> None:
-    victim = next(node for node in whole.nodes if node is not whole.leader())
+    victim = whole.follower()
     before = voters(whole)
     writer = damaged_and_healed(whole, victim, damage, "database")
     assert before == voters(whole)

@@ -13,7 +13,7 @@ import pytest
 
 from harness.deadlines import wait_until
 from harness.nodes import processes
-from harness.nodes.cluster import page, quorate_cluster, restart_service
+from harness.nodes.cluster import page, restart_service, single_node
 from quorate.testing import members
 
 OTHER_USER = 2379
@@ -22,14 +22,13 @@ OTHER_USER = 2379
 @pytest.fixture
 def node():
     """A node with sockets of all kinds, whose run directory is beside its data."""
-    with quorate_cluster(ready=False) as cluster:
-        node = cluster.nodes[0]
+    with single_node(ready=False) as node:
         node.kill()
         flags = list(node.flags)
         for flag, name in (("--listen-client-urls", "client"), ("--listen-peer-urls", "peer")):
             flags[flags.index(flag) + 1] += f",unix://{name}:0"
         node.flags = tuple(flags)
-        node.product = replace(node.product, environment={**node.product.environment, "TMPDIR": str(node.directory)})
+        node.product = node.product.with_environment(TMPDIR=str(node.directory))
         yield node
 
 

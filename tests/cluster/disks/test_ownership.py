@@ -7,14 +7,13 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from harness.deadlines import wait_until
 from harness.nodes import releases, servers
-from harness.nodes.cluster import paused, product_cluster, service_pids
+from harness.nodes.cluster import paused, product_cluster, quorate_cluster, service_pids, single_node
 from harness.nodes.servers import Node
 from quorate.node.launcher import ownership
 from quorate.node.settings.config import Config
@@ -33,8 +32,7 @@ def refusal(place: Path, *flags: str) -> str:
     """Start a node with other ports and another /tmp, as in a second container. Returns its last line."""
     with servers.cluster(servers.quorate(), 1, place, flags) as other:
         (node,) = other.nodes
-        environment = {**node.product.environment, "TMPDIR": str(other.directory), "XDG_RUNTIME_DIR": ""}
-        node.product = replace(node.product, environment=environment)
+        node.product = node.product.with_environment(TMPDIR=str(other.directory), XDG_RUNTIME_DIR="")
         node.start()
         assert node.process.wait(WITHIN_S) == 1
         return node.log_tail().splitlines()[-1]
@@ -49,7 +47,7 @@ def kill(node: Node, *services: str) -> None:
 
 def test_a_second_node_changes_nothing_whichever_directory_it_shares(tmp_path: Path) -> None:
     log = tmp_path / "log"
-    with product_cluster(servers.quorate(), 1, "--wal-dir", str(log)) as cluster, paused(cluster.nodes[0]):
+    with quorate_cluster(1, "--wal-dir", str(log)) as cluster, paused(cluster.nodes[0]):
         (first,) = cluster.nodes
         data, link = first.data_dir, tmp_path / "link"
         link.symlink_to(data)
@@ -77,8 +75,7 @@ def test_a_node_of_an_older_release_is_recognized_by_any_of_its_processes(sign: 
 
 
 def test_a_command_waits_for_a_node_whose_run_directory_it_cannot_see(tmp_path: Path) -> None:
-    with product_cluster(servers.quorate(), 1, "--wal-dir", str(tmp_path / "log")) as cluster:
-        (node,) = cluster.nodes
+    with single_node("--wal-dir", str(tmp_path / "log")) as node:
         link = node.data_dir / "run"
         with paused(node):
             link.rename(tmp_path / "run")
@@ -98,5 +95,4 @@ def test_a_command_waits_for_a_node_whose_run_directory_it_cannot_see(tmp_path: 
         members.end(node.process, node.mark, kill_after_s=0)
         with closing(sqlite3.connect(node.data_dir / "member/snap/db")) as reader:  # neither does a reader own it
             reader.execute("SELECT count(*) FROM sqlite_master")
-            node.start()
-            node.wait_ready()
+            node.start_and_wait()

@@ -8,23 +8,22 @@ import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 
-import grpc
 import pytest
 from google.protobuf.message import Message
 
-from harness.callers.rpc import calling, refusal
+from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, quorate_cluster
+from harness.nodes.calls import ask, get, outcome, put
+from harness.nodes.cluster import product_cluster, quorate_cluster, single_node
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 from quorate.testing.ports import HOST
 from quorate.wire import errors
-from tests.cluster.disks.disks import SMALL_SEGMENTS, fill, scribble, small_disk
-from tests.cluster.writing import CALL_S_MAX, Writer, get, put, writing
+from tests.cluster.catching_up import small_segments
+from tests.cluster.disks.disks import fill, scribble, small_disk
+from tests.cluster.writing import CALL_S_MAX, writing, written
 
 ENDS_WITHIN_S = 30.0
 LEASE = 7
@@ -33,25 +32,18 @@ LEASE = 7
 @contextmanager
 def cluster_on_small_disk() -> Iterator[tuple[Cluster, Node]]:
     """A node on a small disk, with small log segments."""
-    product = servers.quorate()
-    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
-    with product_cluster(product, 1, ready=False) as cluster:
+    with product_cluster(small_segments(), 1, ready=False) as cluster:
         node = cluster.nodes[0]
         with small_disk(node.data_dir):
-            node.start()
-            node.wait_ready()
+            node.start_and_wait()
             yield cluster, node
             node.kill()
 
 
 def refused(node: Node) -> str | None:
     """The error text of a refused put, or None if it is accepted."""
-    with calling(node.endpoint) as caller:
-        try:
-            caller.unary("KV/Put", rpc_pb2.PutRequest(key=b"refused?", value=b"x" * 1000))
-        except grpc.RpcError as error:
-            return refusal(error)[1]
-    return None
+    found = outcome(put, node, b"refused?", b"x" * 1000)
+    return found and found[1]
 
 
 def told(node: Node, text: str) -> int:
@@ -83,10 +75,10 @@ def test_a_full_disk_rejects_writes_only_until_there_is_space() -> None:
             writer.wait_for(50)
             wait_until(lambda: told(node, "there is room for the database") > 0, "the end is told")
         assert told(node, "no space for the database") == told(node, "there is room for the database") == 1
-        everything_is_there(node, writer)
+        assert writer.acknowledged.items() <= written(node).items()
         node.kill()
         node.start()
-        everything_is_there(node, writer)
+        assert writer.acknowledged.items() <= written(node).items()
 
 
 EVERYTHING = rpc_pb2.RangeRequest(key=b"w/", range_end=b"w0")
@@ -120,38 +112,23 @@ MAY_BE_REFUSED = {
 }
 
 
-def outcome(node: Node, name: str, request: Message) -> str:
+def failure(node: Node, name: str, request: Message) -> str:
     """The code and text with which a call fails. Empty for a successful call."""
     with calling(node.endpoint) as caller:
-        try:
-            if name == "Maintenance/Snapshot":
-                for _ in caller.stream(name, [request], CALL_S_MAX):
-                    pass
-            else:
-                caller.unary(name, request, CALL_S_MAX)
-        except grpc.RpcError as error:
-            return " ".join(refusal(error))
-    return ""
+        if name == "Maintenance/Snapshot":
+            return " ".join(outcome(list, caller.stream(name, [request], CALL_S_MAX)) or ())
+        return " ".join(outcome(caller.unary, name, request, CALL_S_MAX) or ())
 
 
 def test_with_a_full_disk_every_call_ends_in_time() -> None:
-    product = servers.quorate()
-    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
-    with product_cluster(product, 1, ready=False) as cluster:
-        node = cluster.nodes[0]
-        with small_disk(node.data_dir):
-            node.start()
-            node.wait_ready()
-            with writing(cluster) as writer:
-                writer.wait_for(600)
-                with calling(node.endpoint) as caller:
-                    caller.unary("Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=LEASE, TTL=600))
-                fill(node.data_dir / "ballast")
-                wait_until(lambda: refused(node) == errors.NO_SPACE.text, "puts are refused")
-                with ThreadPoolExecutor(len(WITH_A_FULL_DISK)) as pool:
-                    ends = pool.map(lambda each: outcome(node, *each), WITH_A_FULL_DISK.items())
-                    outcomes = dict(zip(WITH_A_FULL_DISK, ends, strict=True))
-            node.kill()
+    with cluster_on_small_disk() as (cluster, node), writing(cluster) as writer:
+        writer.wait_for(600)
+        ask(node, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=LEASE, TTL=600))
+        fill(node.data_dir / "ballast")
+        wait_until(lambda: refused(node) == errors.NO_SPACE.text, "puts are refused")
+        with ThreadPoolExecutor(len(WITH_A_FULL_DISK)) as pool:
+            ends = pool.map(lambda each: failure(node, *each), WITH_A_FULL_DISK.items())
+            outcomes = dict(zip(WITH_A_FULL_DISK, ends, strict=True))
     assert not {name: text for name, text in outcomes.items() if "DEADLINE" in text or "UNAVAILABLE" in text}
     without_room = {name for name, text in outcomes.items() if errors.NO_SPACE.text in text or "no room" in text}
     assert without_room <= MAY_BE_REFUSED
@@ -169,14 +146,7 @@ def test_a_node_started_on_a_full_disk_serves_once_there_is_space() -> None:
         ballast.unlink()
         node.wait_ready()
         assert "Traceback" not in node.log_path.read_text()
-        everything_is_there(node, writer)
-
-
-def everything_is_there(node: Node, writer: Writer) -> None:
-    request = rpc_pb2.RangeRequest(key=b"w/", range_end=b"w0").SerializeToString()
-    answer = rpc_pb2.RangeResponse.FromString(node.wait_answer("/etcdserverpb.KV/Range", request))
-    found = {bytes(kv.key): kv.mod_revision for kv in answer.kvs}
-    assert writer.acknowledged.items() <= found.items()
+        assert writer.acknowledged.items() <= written(node).items()
 
 
 # --- errors that end a node with one sentence ------------------------------------------------------------------------
@@ -185,8 +155,7 @@ def everything_is_there(node: Node, writer: Writer) -> None:
 @pytest.fixture(scope="module")
 def stopped() -> Iterator[Node]:
     """A stopped node with data. Tests use copies of its directory."""
-    with quorate_cluster(1) as cluster:
-        node = cluster.nodes[0]
+    with single_node() as node:
         for number in range(50):
             put(node, b"k%d" % number, b"v" * 1000)
         node.stop()
@@ -194,48 +163,42 @@ def stopped() -> Iterator[Node]:
 
 
 @pytest.fixture
-def copy(stopped: Node) -> Iterator[Cluster]:
+def node(stopped: Node) -> Iterator[Node]:
     """A copy of the node that may be damaged: same data and flags, another directory."""
-    with product_cluster(stopped.product, 1, ready=False) as cluster:
-        shutil.copytree(stopped.data_dir, cluster.nodes[0].data_dir, ignore=shutil.ignore_patterns("run"))
-        yield cluster
+    with single_node(ready=False) as copy:
+        shutil.copytree(stopped.data_dir, copy.data_dir, ignore=shutil.ignore_patterns("run"))
+        yield copy
 
 
 def last_words(node: Node) -> str:
     """Start a node that must end with status 1 and one sentence. Returns the sentence."""
     node.start()
-    assert node.process is not None
-    assert node.process.wait(ENDS_WITHIN_S) == 1, node.log_tail()
+    assert node.wait_ended(ENDS_WITHIN_S) == 1, node.log_tail()
     sentence = node.log_tail().splitlines()[-1]
     assert sentence.startswith("quorate: "), node.log_tail()
     assert "Traceback" not in node.log_tail()
     return sentence.removeprefix("quorate: ")
 
 
-def test_a_damaged_database_is_rebuilt_from_the_log(copy: Cluster) -> None:
-    node = copy.nodes[0]
+def test_a_damaged_database_is_rebuilt_from_the_log(node: Node) -> None:
     (database,) = node.data_dir.glob("**/snap/db")
     damaged = b"\xa5" * 64 + database.read_bytes()[64:]
     scribble(database, 0)
-    node.start()
-    node.wait_ready()
+    node.start_and_wait()
     assert get(node, b"k49") == b"v" * 1000
     (kept,) = database.parent.glob("quarantine/*/db")
     assert kept.read_bytes()[:64] == damaged[:64]
 
 
-def test_a_database_with_damaged_pages_is_rebuilt_from_the_log(copy: Cluster) -> None:
-    node = copy.nodes[0]
+def test_a_database_with_damaged_pages_is_rebuilt_from_the_log(node: Node) -> None:
     (database,) = node.data_dir.glob("**/snap/db")
     for page in range(1, database.stat().st_size // 4096):
         scribble(database, page * 4096, 256)
-    node.start()
-    node.wait_ready()
+    node.start_and_wait()
     assert get(node, b"k49") == b"v" * 1000
 
 
-def test_a_damaged_log_is_named_with_its_place(copy: Cluster) -> None:
-    node = copy.nodes[0]
+def test_a_damaged_log_is_named_with_its_place(node: Node) -> None:
     segment = sorted((node.data_dir / "member" / "wal").glob("*"))[0]
     scribble(segment, 9000, 4)
     sentence = last_words(node)
@@ -245,18 +208,15 @@ def test_a_damaged_log_is_named_with_its_place(copy: Cluster) -> None:
     assert not (segment.parent / "quarantine").exists()
 
 
-def test_the_log_of_another_cluster_is_named(copy: Cluster) -> None:
-    node = copy.nodes[0]
-    with quorate_cluster(1) as another:
-        other = another.nodes[0]
+def test_the_log_of_another_cluster_is_named(node: Node) -> None:
+    with single_node() as other:
         other.stop()
         shutil.rmtree(node.data_dir / "member" / "wal")
         shutil.copytree(other.data_dir / "member" / "wal", node.data_dir / "member" / "wal")
     assert "replaced" in last_words(node)
 
 
-def test_a_port_in_use_is_named(copy: Cluster) -> None:
-    node = copy.nodes[0]
+def test_a_port_in_use_is_named(node: Node) -> None:
     with socket.create_server((HOST, node.client_port)):
         assert last_words(node) == (
             f"cannot listen on http://{node.endpoint} (--listen-client-urls): address already in use"

@@ -108,8 +108,7 @@ class Site:
             wait_until(is_well, "all is well", WITHIN_S)
         except MissedDeadline as missed:
             raise MissedDeadline(f"{missed}; the doctor has {faults(seen)}") from None
-        for node in self.nodes:
-            node.wait_ready()
+        self.cluster.wait_ready()
 
     def script(self, command: str, **variables: str) -> list[str]:
         exported = {"ETCDCTL_ENDPOINTS": self.url(), **self.exported, **variables}

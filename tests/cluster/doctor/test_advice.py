@@ -68,8 +68,7 @@ def test_a_survivor_is_restored_from_a_newer_backup(tmp_path) -> None:
         survivor.flags += tuple(
             word for word in shlex.split(command, comments=True) if word.startswith(("--data-dir", "--initial"))
         )
-        survivor.start()
-        survivor.wait_ready()
+        survivor.start_and_wait()
         assert 200 == plain.http("GET", "/v1/keys/19").status_code
         survivor.stop()
 
@@ -82,8 +81,7 @@ def test_a_survivor_without_a_backup_is_recovered() -> None:
         survivor.stop()
         (keep,) = (line for line in plain.paste(*commands).splitlines() if "--keep" in line and "quorateutl" in line)
         plain.paste(keep)
-        survivor.start()
-        survivor.wait_ready()
+        survivor.start_and_wait()
 
 
 def test_a_wrong_peer_url_is_corrected_before_a_promotion() -> None:

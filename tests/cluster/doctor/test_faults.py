@@ -7,10 +7,8 @@ under mutual TLS with users, and ask both the command and /v1/doctor.
 import asyncio
 import random
 import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from importlib import import_module
 from pkgutil import iter_modules
@@ -25,6 +23,7 @@ from harness.chaos.links import Rule
 from harness.deadlines import MissedDeadline, wait_until
 from harness.nodes import secure
 from harness.nodes.cluster import SERVICES, paused, restart_service, service_pid, without_watchdog
+from harness.nodes.processes import running
 from harness.nodes.servers import Node
 from harness.programs.faketime import FAKED_WALL_CLOCK, FAKETIME_LIBRARY
 from tests.cluster.disks.disks import fill, small_disk
@@ -54,8 +53,7 @@ def secured(shared: Site) -> Iterator[Site]:
 
 def restart(node: Node) -> None:
     node.kill()
-    node.start()
-    node.wait_ready()
+    node.start_and_wait()
 
 
 def test_a_sound_cluster_is_well(secured: Site) -> None:
@@ -153,7 +151,7 @@ def test_a_member_is_half_added(secured: Site) -> None:
 def test_a_clock_is_wrong(secured: Site) -> None:
     node = secured.nodes[1]
     product = node.product
-    node.product = replace(product, environment={**product.environment, **FAKED_WALL_CLOCK, "FAKETIME": "+60"})
+    node.product = product.with_environment(**FAKED_WALL_CLOCK, FAKETIME="+60")
     restart(node)
     node.product = product
     assert node.name == secured.named("clock")["facts"]["member"]
@@ -168,18 +166,14 @@ def test_the_disk_of_the_leader_is_slow(secured: Site) -> None:
     secured.wait_well()
     secured.paste(f"quoratectl move-leader {node.name}", ETCDCTL_ENDPOINTS=",".join(map(secured.url, secured.nodes)))
     slow = ["--trace=fdatasync", "--inject=fdatasync:delay_exit=200000", "-p", str(service_pid(node, "consensus"))]
-    with subprocess.Popen(["strace", "-f", "-qq", "-o", "/dev/null", *slow]) as tracer:
-        try:
-            wait_until(
-                lambda: (
-                    secured.http("PUT", "/v1/keys/a")
-                    and secured.http("GET", "/v1/status").json()["figures"]["fsync_p99_ms"] > 100
-                ),
-                "it is slow",
-            )
-            commands = secured.named("slow-disk", about=node)["commands"]
-        finally:
-            tracer.terminate()
+
+    def is_slow() -> bool:
+        secured.http("PUT", "/v1/keys/a")
+        return secured.http("GET", "/v1/status").json()["figures"]["fsync_p99_ms"] > 100
+
+    with running(["strace", "-f", "-qq", "-o", "/dev/null", *slow]):
+        wait_until(is_slow, "it is slow")
+        commands = secured.named("slow-disk", about=node)["commands"]
     if commands:  # none if the disks of the others are busy too
         secured.paste(*commands)
         assert node is not secured.cluster.leader()

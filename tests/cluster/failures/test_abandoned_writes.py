@@ -14,11 +14,11 @@ import pytest
 
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
+from harness.nodes.calls import get, put
 from harness.nodes.cluster import paused, quorate_cluster
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 from quorate.testing.ports import HOST
-from tests.cluster.writing import get, put
 
 PUT = "/etcdserverpb.KV/Put"
 FORM = "application/x-www-form-urlencoded"
@@ -104,8 +104,7 @@ def v2_value(node: Node, key: str, new: str = "") -> str:
 
 def test_writes_that_were_given_up_during_a_failover_never_take_effect() -> None:
     with quorate_cluster(3, "--enable-v2") as cluster, ThreadPoolExecutor() as pool:
-        leader = cluster.leader()
-        member, third = (node for node in cluster.nodes if node is not leader)
+        leader, member, third = cluster.leader_first()
         keys = [f"{moment}-{way}" for moment in MOMENTS for way in WAYS]
         for key in keys:
             put(member, key.encode(), b"before")

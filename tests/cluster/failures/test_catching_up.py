@@ -6,62 +6,48 @@ In the second case the others keep so few log entries that those the follower ne
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 import pytest
 
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from harness.nodes.cluster import paused, product_cluster, restart_service
-from harness.nodes.servers import Cluster, Node
+from harness.nodes.calls import get
+from harness.nodes.cluster import paused, quorate_cluster, restart_service
+from harness.nodes.servers import Cluster
 from tests.cluster.catching_up import (
     KEYS,
-    SMALL_SEGMENTS,
     VALUE,
     WRITES,
     forget,
+    forgetful_cluster,
     images_received,
     revision_of,
     same_everywhere,
     write_much,
 )
 from tests.cluster.watching import Watching, history, within
-from tests.cluster.writing import get
 
 
 @pytest.fixture(scope="module")
 def forgetful() -> Iterator[Cluster]:
-    """Three members that keep few log entries, in small files."""
-    product = servers.quorate()
-    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
-    with product_cluster(product, 3, "--snapshot-catchup-entries", "20") as cluster:
+    with forgetful_cluster() as cluster:
         yield cluster
 
 
-def left_behind(cluster: Cluster) -> Node:
-    """A follower that was paused while the others handled the writes, and has just resumed."""
-    leader = cluster.leader()
-    follower = next(node for node in cluster.nodes if node is not leader)
-    with paused(follower):
-        write_much(leader)
-    return follower
-
-
 def test_a_paused_follower_gets_50000_missed_writes_from_the_log() -> None:
-    with product_cluster(servers.quorate(), 3) as cluster:
-        follower = left_behind(cluster)
+    with quorate_cluster(3) as cluster:
+        leader, follower, _ = cluster.leader_first()
+        with paused(follower):
+            write_much(leader)
         same_everywhere(cluster)
         assert images_received(follower) == 0
 
 
 def test_a_follower_gets_an_image_and_its_watchers_miss_no_change(forgetful: Cluster) -> None:
-    leader = forgetful.leader()
-    follower = next(node for node in forgetful.nodes if node is not leader)
+    follower = forgetful.follower()
     ranges = [(b"many/7", b""), (b"many/10", b"many/11"), (b"last", b"")]
     first = revision_of(follower) + 1
-    watching = Watching(follower.endpoint, ranges, first)
-    try:
+    with Watching(follower.endpoint, ranges, first) as watching:
         wait_until(lambda: watching.created == len(ranges), "the watchers are created")
         with paused(follower):
             forget(forgetful, follower)
@@ -75,17 +61,13 @@ def test_a_follower_gets_an_image_and_its_watchers_miss_no_change(forgetful: Clu
             f"all changes arrive: {watching.problem}",
         )
         assert (watching.problem, watching.seen) == ("", expected)
-    finally:
-        watching.stop()
 
 
 def test_a_killed_follower_gets_an_image_too(forgetful: Cluster) -> None:
-    leader = forgetful.leader()
-    follower = next(node for node in forgetful.nodes if node is not leader)
+    follower = forgetful.follower()
     follower.kill()
     forget(forgetful, follower)
-    follower.start()
-    follower.wait_ready()
+    follower.start_and_wait()
     same_everywhere(forgetful)
     assert images_received(follower) > 0
     assert get(follower, b"many/%d" % (KEYS - 1)) == b"%d %s" % (WRITES - 1, VALUE)

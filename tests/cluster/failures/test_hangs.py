@@ -10,7 +10,8 @@ import pytest
 
 from harness.callers.rpc import calling, refusal
 from harness.deadlines import wait_until
-from harness.nodes.cluster import SERVICES, Service, page, quorate_cluster, service_pid, wait_restarted
+from harness.nodes.calls import ask
+from harness.nodes.cluster import SERVICES, Service, page, service_pid, single_node, wait_restarted
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 
@@ -19,8 +20,7 @@ WITHIN_S = 120.0
 
 
 def hang(service: Service) -> None:
-    with quorate_cluster() as cluster:
-        (node,) = cluster.nodes
+    with single_node() as node:
         assert page(node, "/livez")[0] == 200
         pids = {each: service_pid(node, each) for each in SERVICES}
         with calling(node.endpoint, (("hasleader", "true"),)) as demanding, calling(node.endpoint) as patient:
@@ -46,8 +46,7 @@ def hang(service: Service) -> None:
 
 def expect_reports(node: Node, service: Service) -> None:
     complaint = f"quorate: the {service} process does not respond"
-    with calling(node.endpoint) as caller:
-        status = caller.unary("Maintenance/Status", rpc.StatusRequest())
+    status = ask(node, "Maintenance/Status", rpc.StatusRequest())
     assert complaint in status.errors
     assert status.header.member_id
     assert status.dbSize, "etcdctl divides by it"

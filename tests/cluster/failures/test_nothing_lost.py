@@ -7,7 +7,7 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -18,7 +18,16 @@ from harness.checking.checker import check
 from harness.checking.history import Change
 from harness.checking.traffic import committed_log, traffic
 from harness.deadlines import wait_until
-from harness.nodes.cluster import SERVICES, Service, kill_service, paused, quorate_cluster, wait_restarted
+from harness.nodes.cluster import (
+    SERVICES,
+    Service,
+    kill_service,
+    paused,
+    quorate_cluster,
+    restart_service,
+    single_node,
+    wait_restarted,
+)
 from harness.nodes.servers import Cluster, Node
 from quorate.proto import rpc_pb2
 from tests.cluster.checked_load import judged, more
@@ -44,36 +53,16 @@ def under_load(cluster: Cluster, fault: Callable[[Cluster], None]) -> None:
         judged(cluster, crowd)
 
 
-@pytest.fixture(scope="module")
-def one() -> Iterator[Cluster]:
-    with quorate_cluster(1) as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="module")
-def three() -> Iterator[Cluster]:
-    """One cluster that has to survive all these faults."""
-    with quorate_cluster(3) as cluster:
-        yield cluster
-
-
 @pytest.mark.parametrize("service", SERVICES)
 def test_a_killed_process_of_a_single_node_comes_back_without_loss(one: Cluster, service: Service) -> None:
-    def fault(cluster: Cluster) -> None:
-        pid = kill_service(cluster.nodes[0], service)
-        wait_restarted(cluster.nodes[0], service, pid)
-
-    under_load(one, fault)
+    under_load(one, lambda cluster: restart_service(cluster.nodes[0], service))
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
 @pytest.mark.parametrize("service", SERVICES)
 def test_a_killed_process_of_a_member_comes_back_without_loss(three: Cluster, service: Service, at: str) -> None:
     def fault(cluster: Cluster) -> None:
-        leader = cluster.leader()
-        node = leader if at == "leader" else next(n for n in cluster.nodes if n is not leader)
-        pid = kill_service(node, service)
-        wait_restarted(node, service, pid)
+        restart_service(cluster.leader() if at == "leader" else cluster.follower(), service)
 
     under_load(three, fault)
 
@@ -81,8 +70,7 @@ def test_a_killed_process_of_a_member_comes_back_without_loss(three: Cluster, se
 @pytest.mark.parametrize("size", ["one", "three"])
 def test_killing_all_nodes_at_once_loses_nothing(request: pytest.FixtureRequest, size: str) -> None:
     def fault(cluster: Cluster) -> None:
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         for node in cluster.nodes:
             node.start()
 
@@ -92,37 +80,29 @@ def test_killing_all_nodes_at_once_loses_nothing(request: pytest.FixtureRequest,
 @pytest.mark.skipif(bool(why_no_disks()), reason=why_no_disks() or "disks can be mounted")
 def test_a_power_cut_of_a_single_node_loses_nothing() -> None:
     """etcd #14370: a single node acknowledged writes before the log was synced. This test drops unsynced data."""
-    with quorate_cluster(1, ready=False) as cluster, ExitStack() as stack:
-        disks = [stack.enter_context(mounted(node.data_dir)) for node in cluster.nodes]
+    with quorate_cluster(1, ready=False) as cluster, mounted((node := cluster.nodes[0]).data_dir) as disk:
         cluster.start()
         with traffic(cluster.endpoints) as crowd:
             for _ in range(POWER_CUTS):
                 more(crowd, OPERATIONS_BEFORE, "before the power cut", BACK_WITHIN_S)
-                for node in cluster.nodes:
-                    node.kill()
-                for disk in disks:
-                    disk.cut_power()
-                for node in cluster.nodes:
-                    node.start()
+                node.kill()
+                disk.cut_power()
+                node.start()
             more(crowd, OPERATIONS_AFTER, "after the power cuts", BACK_WITHIN_S)
             judged(cluster, crowd)
-        for node in cluster.nodes:
-            node.kill()
+        node.kill()
 
 
 @pytest.mark.skipif(bool(why_no_disks()), reason=why_no_disks() or "disks can be mounted")
 def test_a_power_cut_of_a_node_without_syncs_is_detected() -> None:
     """Checks the test's disks: without syncs an acknowledged write is lost, and the checker reports it."""
-    with quorate_cluster(1, "--unsafe-no-fsync", ready=False) as cluster, ExitStack() as stack:
-        (node,) = cluster.nodes
-        disk = stack.enter_context(mounted(node.data_dir))
-        cluster.start()
-        with traffic(cluster.endpoints) as crowd:
+    with single_node("--unsafe-no-fsync", ready=False) as node, mounted(node.data_dir) as disk:
+        node.start_and_wait()
+        with traffic([node.endpoint]) as crowd:
             more(crowd, OPERATIONS_BEFORE, "before the power cut")
             node.kill()
             disk.cut_power()
-            node.start()
-            node.wait_ready()
+            node.start_and_wait()
             operations = crowd.stop()
         violations = check(operations, committed_log(node.endpoint))
         node.kill()
@@ -172,8 +152,7 @@ def test_clients_of_the_other_members_see_no_error_when_the_leader_is_killed(thr
 
 def test_a_killed_follower_catches_up_while_the_cluster_serves(three: Cluster) -> None:
     def fault(cluster: Cluster) -> None:
-        leader = cluster.leader()
-        follower = next(node for node in cluster.nodes if node is not leader)
+        leader, follower, _ = cluster.leader_first()
         follower.kill()
         revision = leader.status()["revision"]
         wait_until(lambda: leader.status()["revision"] > revision + MISSED, "writes that the follower misses")
@@ -197,18 +176,19 @@ def test_a_leader_paused_during_an_election_serves_nothing_stale(three: Cluster)
     def fault(cluster: Cluster) -> None:
         leader = cluster.leader()
         with paused(leader, "consensus"):
-            others = [node for node in cluster.nodes if node is not leader]
+            others = cluster.others(leader)
             old = others[0].status()["leader"]
             wait_until(lambda: all(n.status()["leader"] not in (0, old) for n in others), "another leader")
 
     under_load(three, fault)
 
 
-def test_the_checker_detects_a_lost_write() -> None:
-    with quorate_cluster(1) as cluster, traffic([cluster.nodes[0].endpoint]) as crowd:
+def test_the_checker_detects_a_lost_write(node: Node) -> None:
+    with traffic([node.endpoint]) as crowd:
         more(crowd, OPERATIONS_BEFORE, "of an undisturbed node")
         operations = crowd.stop()
-        log = committed_log(cluster.nodes[0].endpoint)
+        log = committed_log(node.endpoint)
+    assert [] == check(operations, log)
     lost = next(op for op in operations if op.kind.name == "PUT" and op.fate.name == "DONE")
     without = [Change(*change) for change in log if change.revision != lost.revision]
     assert check(operations, without)

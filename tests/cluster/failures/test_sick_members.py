@@ -12,37 +12,28 @@ from pathlib import Path
 
 import pytest
 
-from harness.deadlines import wait_until
+from harness.nodes.calls import put
 from harness.nodes.cluster import SERVICES, Service, paused, quorate_cluster, service_pid, service_pids
 from harness.nodes.servers import Cluster, Node
-from tests.cluster.service import SERVES_WITHIN_S, clients_of, leader_seen_by
-from tests.cluster.writing import put
-
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with quorate_cluster(3) as made:
-        yield made
+from tests.cluster.service import SERVES_WITHIN_S, clients_of, wait_replaced
 
 
 @pytest.mark.parametrize("service", SERVICES)
-def test_a_paused_process_of_the_leader_blocks_no_client_of_others(cluster: Cluster, service: Service) -> None:
-    leader = cluster.leader()
+def test_a_paused_process_of_the_leader_blocks_no_client_of_others(three: Cluster, service: Service) -> None:
+    leader, *others = three.leader_first()
     own_id = leader.status()["member_id"]
-    others = [node for node in cluster.nodes if node is not leader]
     with clients_of(others) as writer, paused(leader, service):
         if service in ("consensus", "storage"):
-            wait_until(lambda: leader_seen_by(others[0]) not in (0, own_id), "another member leads", SERVES_WITHIN_S)
+            wait_replaced(own_id, others[0])
         writer.wait_for(200, SERVES_WITHIN_S)
     leader.wait_ready()
 
 
-def test_a_leader_whose_storage_cannot_start_hands_over(cluster: Cluster) -> None:
-    leader = cluster.leader()
+def test_a_leader_whose_storage_cannot_start_hands_over(three: Cluster) -> None:
+    leader, *others = three.leader_first()
     own_id = leader.status()["member_id"]
-    others = [node for node in cluster.nodes if node is not leader]
     with clients_of(others) as writer, without_database(leader):
-        wait_until(lambda: leader_seen_by(others[0]) not in (0, own_id), "another member leads", SERVES_WITHIN_S)
+        wait_replaced(own_id, others[0])
         writer.wait_for(200, SERVES_WITHIN_S)
     leader.wait_ready()
 
@@ -64,10 +55,9 @@ def without_database(node: Node) -> Iterator[None]:
 
 @pytest.mark.parametrize("service", SERVICES)
 @pytest.mark.parametrize("limit", [resource.RLIMIT_NOFILE, resource.RLIMIT_AS], ids=["descriptors", "memory"])
-def test_a_process_without_resources_blocks_no_client_of_others(cluster: Cluster, service: Service, limit: int) -> None:
+def test_a_process_without_resources_blocks_no_client_of_others(three: Cluster, service: Service, limit: int) -> None:
     """The process continues with its existing resources, or ends and is restarted without the limit."""
-    leader = cluster.leader()
-    others = [node for node in cluster.nodes if node is not leader]
+    leader, *others = three.leader_first()
     with clients_of(others) as writer:
         exhausted(service_pid(leader, service), limit)
         writer.wait_for(300, SERVES_WITHIN_S)
@@ -86,13 +76,12 @@ def exhausted(pid: int, limit: int) -> None:
     resource.prlimit(pid, limit, (used, used))
 
 
-def test_a_leader_without_processor_time_blocks_no_client_of_others(cluster: Cluster) -> None:
+def test_a_leader_without_processor_time_blocks_no_client_of_others(three: Cluster) -> None:
     """Its processes run for a tenth of the time, so that it sends heartbeats while everything else is late."""
-    leader = cluster.leader()
+    leader, *others = three.leader_first()
     own_id = leader.status()["member_id"]
-    others = [node for node in cluster.nodes if node is not leader]
     with clients_of(others) as writer, starved(leader):
-        wait_until(lambda: leader_seen_by(others[0]) not in (0, own_id), "another member leads", SERVES_WITHIN_S)
+        wait_replaced(own_id, others[0])
         writer.wait_for(100, SERVES_WITHIN_S)
     leader.wait_ready()
 

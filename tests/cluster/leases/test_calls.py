@@ -2,38 +2,21 @@
 
 from __future__ import annotations
 
-import queue
-import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
 from typing import Any
 
-import grpc
 import pytest
-from google.protobuf.message import Message
 
-from harness.callers.rpc import Caller, calling, refusal
+from harness.callers.rpc import Caller
 from harness.deadlines import wait_until
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.calls import Stream, put, refused
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
 
 TTL_S = 600
-
-
-@pytest.fixture(scope="module")
-def endpoint() -> Iterator[str]:
-    with quorate_cluster(1) as cluster:
-        yield cluster.nodes[0].endpoint
-
-
-@pytest.fixture
-def caller(endpoint: str) -> Iterator[Caller]:
-    with calling(endpoint) as caller:
-        yield caller
 
 
 @pytest.fixture
@@ -42,22 +25,12 @@ def others() -> Iterator[ThreadPoolExecutor]:
         yield pool
 
 
-def refused(call: Any) -> tuple[str, str]:
-    with pytest.raises(grpc.RpcError) as caught:
-        call()
-    return refusal(caught.value)
-
-
 def worded(error: EtcdError) -> tuple[str, str]:
     return error.code.name, error.text
 
 
 def grant(caller: Caller, ttl: int = TTL_S, lease_id: int = 0) -> int:
     return int(caller.unary("Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl, ID=lease_id)).ID)
-
-
-def put(caller: Caller, key: bytes, lease: int = 0) -> int:
-    return int(caller.unary("KV/Put", rpc_pb2.PutRequest(key=key, value=b"v", lease=lease)).header.revision)
 
 
 def keys_of(caller: Caller, prefix: bytes) -> list[bytes]:
@@ -70,8 +43,8 @@ def keys_of(caller: Caller, prefix: bytes) -> list[bytes]:
 
 def test_a_lease_takes_its_keys_with_it_in_one_revision(caller: Caller) -> None:
     lease = grant(caller)
-    put(caller, b"leased/b", lease)
-    before = put(caller, b"leased/a", lease)
+    put(caller, b"leased/b", lease=lease)
+    before = put(caller, b"leased/a", lease=lease)
     left = caller.unary("Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=lease, keys=True))
     assert (left.grantedTTL, sorted(left.keys)) == (TTL_S, [b"leased/a", b"leased/b"])
     assert TTL_S - 20 < left.TTL <= TTL_S
@@ -87,7 +60,7 @@ def test_invalid_leases_are_rejected(caller: Caller) -> None:
     assert refused(lambda: grant(caller, ttl=9_000_000_001)) == worded(errors.LEASE_TTL_TOO_LARGE)
     revoke = rpc_pb2.LeaseRevokeRequest(ID=78)
     assert refused(lambda: caller.unary("Lease/LeaseRevoke", revoke)) == worded(errors.LEASE_NOT_FOUND)
-    assert refused(lambda: put(caller, b"a", 78)) == worded(errors.LEASE_NOT_FOUND)
+    assert refused(lambda: put(caller, b"a", lease=78)) == worded(errors.LEASE_NOT_FOUND)
 
 
 @pytest.mark.parametrize("ttl", [-(1 << 63), -5, 0, 1])
@@ -100,7 +73,7 @@ def test_a_short_ttl_is_raised_to_the_minimum(caller: Caller, ttl: int) -> None:
 @pytest.mark.parametrize("lease", [-3, -(1 << 63), (1 << 63) - 1])
 def test_an_id_may_be_negative_or_huge(caller: Caller, lease: int) -> None:
     assert grant(caller, lease_id=lease) == lease
-    put(caller, b"of/%d" % lease, lease)
+    put(caller, b"of/%d" % lease, lease=lease)
     left = caller.unary("Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=lease, keys=True))
     assert (left.ID, left.grantedTTL, list(left.keys)) == (lease, TTL_S, [b"of/%d" % lease])
     assert lease in [one.ID for one in caller.unary("Lease/LeaseLeases", rpc_pb2.LeaseLeasesRequest()).leases]
@@ -138,7 +111,7 @@ def test_an_unknown_id_has_etcds_answers_whatever_the_number(caller: Caller, lea
     (renewed,) = caller.stream("Lease/LeaseKeepAlive", [rpc_pb2.LeaseKeepAliveRequest(ID=lease)], timeout_s=20.0)
     assert (renewed.ID, renewed.TTL) == (lease, 0)
     if lease:
-        assert refused(lambda: put(caller, b"unleased", lease)) == missing
+        assert refused(lambda: put(caller, b"unleased", lease=lease)) == missing
 
 
 def test_renewals_are_answered_in_order_until_the_requests_end(caller: Caller) -> None:
@@ -150,23 +123,17 @@ def test_renewals_are_answered_in_order_until_the_requests_end(caller: Caller) -
 
 def test_a_lease_expires_unless_it_is_renewed(caller: Caller) -> None:
     forgotten, kept = grant(caller, ttl=2), grant(caller, ttl=2)
-    put(caller, b"ending/forgotten", forgotten)
-    put(caller, b"ending/kept", kept)
+    put(caller, b"ending/forgotten", lease=forgotten)
+    put(caller, b"ending/kept", lease=kept)
     granted_at = time.monotonic()
-    requests: queue.SimpleQueue[Message | None] = queue.SimpleQueue()
-    renewals = caller.stream("Lease/LeaseKeepAlive", iter(requests.get, None))
-    try:
+    with Stream(caller, "Lease/LeaseKeepAlive") as renewals:
 
         def forgotten_is_gone() -> bool:
-            requests.put(rpc_pb2.LeaseKeepAliveRequest(ID=kept))
-            assert next(renewals).TTL == 2
+            assert renewals.ask(rpc_pb2.LeaseKeepAliveRequest(ID=kept)).TTL == 2
             return keys_of(caller, b"ending/") == [b"ending/kept"]
 
         wait_until(forgotten_is_gone, "the lease ends")
         assert time.monotonic() - granted_at >= 2.0
-    finally:
-        requests.put(None)
-        renewals.cancel()
 
 
 # --- locks -----------------------------------------------------------------------------------------------------------
@@ -248,41 +215,26 @@ def campaign(caller: Caller, name: bytes, value: bytes, lease: int, timeout_s: f
     return caller.unary("Election/Campaign", request, timeout_s=timeout_s).leader
 
 
-@contextmanager
-def observing(caller: Caller, name: bytes) -> Iterator[Any]:
-    stop = threading.Event()
-
-    def request() -> Iterator[Message]:
-        yield v3election_pb2.LeaderRequest(name=name)
-        stop.wait(60.0)
-
-    call = caller.stream("Election/Observe", request())
-    try:
-        yield call
-    finally:
-        stop.set()
-        call.cancel()
-
-
 def test_an_election_is_won_proclaimed_observed_and_resigned(caller: Caller, others: ThreadPoolExecutor) -> None:
     name = b"chair"
     ask = v3election_pb2.LeaderRequest(name=name)
     assert refused(lambda: caller.unary("Election/Leader", ask)) == ("UNKNOWN", "election: no leader")
-    with observing(caller, name) as observed:
+    with Stream(caller, "Election/Observe") as observed:
+        observed.send(ask)
         lease = grant(caller)
         first = campaign(caller, name, b"one", lease)
         assert (first.name, first.key, first.lease) == (name, b"chair/%x" % lease, lease)
-        assert next(observed).kv.value == b"one"
+        assert observed.next().kv.value == b"one"
         answer = caller.unary("Election/Leader", ask)
         assert (answer.kv.value, answer.kv.create_revision) == (b"one", first.rev)
         second = others.submit(campaign, caller, name, b"two", grant(caller))
         wait_until(lambda: len(keys_of(caller, b"chair/")) == 2, "the second campaigns")
         caller.unary("Election/Proclaim", v3election_pb2.ProclaimRequest(leader=first, value=b"uno"))
-        told = next(observed)
+        told = observed.next()
         assert (told.kv.value, told.header.revision) == (b"uno", told.kv.mod_revision)
         caller.unary("Election/Resign", v3election_pb2.ResignRequest(leader=first))
         assert second.result(20.0).key != first.key
-        assert next(observed).kv.value == b"two"
+        assert observed.next().kv.value == b"two"
         proclaim = v3election_pb2.ProclaimRequest(leader=first, value=b"late")
         assert refused(lambda: caller.unary("Election/Proclaim", proclaim)) == ("UNKNOWN", "election: not leader")
         caller.unary("Election/Resign", v3election_pb2.ResignRequest(leader=first))

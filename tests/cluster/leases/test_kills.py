@@ -2,39 +2,26 @@
 
 from __future__ import annotations
 
-import queue
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import Any
 
 import grpc
 import pytest
 
-from harness.callers.rpc import Caller, calling, refusal
+from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes.cluster import SERVICES, Service, quorate_cluster, restart_service
-from harness.nodes.servers import Cluster, Node
+from harness.nodes.calls import Stream, WatchStream, enable_auth, get, login, refused
+from harness.nodes.cluster import SERVICES, Service, quorate_cluster, restart_service, single_node
+from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
-from tests.cluster.writing import get
 
 LONG_TTL_S = 600
 SHORT_TTL_S = 3
 MANY = 1_500  # leases that expire in the same second; the leader orders a thousand of them per second
 WORD = "correct horse"
-
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with quorate_cluster(1) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def node(cluster: Cluster) -> Node:
-    return cluster.nodes[0]
 
 
 def insist(node: Node, method: str, request: Any) -> Any:
@@ -58,10 +45,7 @@ def grant(node: Node, ttl_s: int, key: bytes) -> int:
 
 
 def left(node: Node, lease: int) -> rpc_pb2.LeaseTimeToLiveResponse:
-    response: rpc_pb2.LeaseTimeToLiveResponse = insist(
-        node, "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=lease, keys=True)
-    )
-    return response
+    return insist(node, "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=lease, keys=True))
 
 
 def renew(node: Node, lease: int) -> int:
@@ -105,8 +89,7 @@ def test_leases_outlive_a_power_cut_of_all_nodes(size: int) -> None:
         assert renew(first, lease) == LONG_TTL_S
         revoked = grant(first, LONG_TTL_S, b"revoked")
         insist(first, "Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=revoked))
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         for node in cluster.nodes:
             node.start()
         for node in cluster.nodes:
@@ -120,19 +103,12 @@ def test_leases_outlive_a_power_cut_of_all_nodes(size: int) -> None:
 
 def test_a_stream_of_renewals_survives_a_restart_of_storage(node: Node) -> None:
     lease = grant(node, LONG_TTL_S, b"streamed")
-    requests: queue.SimpleQueue[rpc_pb2.LeaseKeepAliveRequest | None] = queue.SimpleQueue()
-    with calling(node.endpoint) as caller:
-        call = caller.stream("Lease/LeaseKeepAlive", iter(requests.get, None), 60.0)
-        try:
-            for _ in range(2):
-                requests.put(rpc_pb2.LeaseKeepAliveRequest(ID=lease))
-                assert next(call).TTL == LONG_TTL_S
-                restart_service(node, "storage")
-            requests.put(rpc_pb2.LeaseKeepAliveRequest(ID=lease))
-            assert next(call).TTL == LONG_TTL_S
-        finally:
-            requests.put(None)
-            call.cancel()
+    request = rpc_pb2.LeaseKeepAliveRequest(ID=lease)
+    with calling(node.endpoint) as caller, Stream(caller, "Lease/LeaseKeepAlive") as renewals:
+        for _ in range(2):
+            assert renewals.ask(request).TTL == LONG_TTL_S
+            restart_service(node, "storage")
+        assert renewals.ask(request).TTL == LONG_TTL_S
 
 
 def test_each_of_many_expiring_leases_deletes_its_key_in_one_revision(node: Node) -> None:
@@ -154,22 +130,11 @@ def test_each_of_many_expiring_leases_deletes_its_key_in_one_revision(node: Node
             return bool(caller.unary("KV/Range", crowd).count == 0)
 
         wait_until(are_gone, "all of them end", 60.0)
-        with deletes_of(caller, b"crowd/", b"crowd0", first) as deletes:
+        with WatchStream(caller) as stream:
+            stream.create(b"crowd/", b"crowd0", start_revision=first, filters=[rpc_pb2.WatchCreateRequest.NOPUT])
+            deletes = (event.kv.mod_revision for response in stream.call for event in response.events)
             revisions = [next(deletes) for _ in range(MANY)]
         assert len(set(revisions)) == MANY
-
-
-@contextmanager
-def deletes_of(caller: Caller, key: bytes, range_end: bytes, first: int) -> Iterator[Iterator[int]]:
-    """The revisions of deletes in a range, read from history."""
-    create = rpc_pb2.WatchCreateRequest(
-        key=key, range_end=range_end, start_revision=first, filters=[rpc_pb2.WatchCreateRequest.NOPUT]
-    )
-    call = caller.stream("Watch/Watch", [rpc_pb2.WatchRequest(create_request=create)], 60.0)
-    try:
-        yield (event.kv.mod_revision for response in call for event in response.events)
-    finally:
-        call.cancel()
 
 
 def waiters(node: Node, prefix: bytes) -> int:
@@ -216,21 +181,11 @@ def test_an_observer_misses_no_leader_although_a_process_dies(node: Node, servic
 
 
 def test_enabling_auth_ends_an_anonymous_stream_of_renewals() -> None:
-    with quorate_cluster(1) as cluster, calling(cluster.nodes[0].endpoint) as caller:
-        lease = grant(cluster.nodes[0], LONG_TTL_S, b"mine")
-        requests: queue.SimpleQueue[rpc_pb2.LeaseKeepAliveRequest | None] = queue.SimpleQueue()
-        call = caller.stream("Lease/LeaseKeepAlive", iter(requests.get, None), 60.0)
-        requests.put(rpc_pb2.LeaseKeepAliveRequest(ID=lease))
-        assert next(call).TTL == LONG_TTL_S
-        caller.unary("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="root", password=WORD))
-        caller.unary("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root"))
-        caller.unary("Auth/AuthEnable", rpc_pb2.AuthEnableRequest())
-        requests.put(rpc_pb2.LeaseKeepAliveRequest(ID=lease))
-        with pytest.raises(grpc.RpcError) as ended:
-            next(call)
-        assert refusal(ended.value) == (errors.USER_EMPTY.code.name, errors.USER_EMPTY.text)
-        requests.put(None)
-        token = caller.unary("Auth/Authenticate", rpc_pb2.AuthenticateRequest(name="root", password=WORD)).token
-        with calling(cluster.nodes[0].endpoint, (("token", token),)) as root:
-            again = root.stream("Lease/LeaseKeepAlive", [rpc_pb2.LeaseKeepAliveRequest(ID=lease)], 20.0)
-            assert next(again).TTL == LONG_TTL_S
+    with single_node() as node, calling(node.endpoint) as caller:
+        request = rpc_pb2.LeaseKeepAliveRequest(ID=grant(node, LONG_TTL_S, b"mine"))
+        with Stream(caller, "Lease/LeaseKeepAlive") as renewals:
+            assert renewals.ask(request).TTL == LONG_TTL_S
+            enable_auth(caller, WORD)
+            assert refused(renewals.ask, request) == (errors.USER_EMPTY.code.name, errors.USER_EMPTY.text)
+        with calling(node.endpoint, (("token", login(caller, "root", WORD)),)) as root:
+            assert next(root.stream("Lease/LeaseKeepAlive", [request], 20.0)).TTL == LONG_TTL_S

@@ -14,7 +14,7 @@ from harness.checking.traffic import Traffic, traffic
 from harness.deadlines import wait_until
 from harness.nodes import members, servers
 from harness.nodes.cluster import paused, quorate_cluster
-from harness.nodes.servers import Cluster, Node
+from harness.nodes.servers import Node
 from quorate.testing.ports import free_port
 from tests.cluster.checked_load import judged, more
 
@@ -28,10 +28,6 @@ def no_read_failed(crowd: Traffic) -> None:
     assert not [text for text in crowd.failures if text.startswith("GET ")], crowd.failures
 
 
-def others(cluster: Cluster, node: Node) -> list[Node]:
-    return [other for other in cluster.nodes if other is not node]
-
-
 def test_a_cluster_grows_to_five_and_shrinks_to_one() -> None:
     with quorate_cluster(1) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "of one member")
@@ -40,8 +36,7 @@ def test_a_cluster_grows_to_five_and_shrinks_to_one() -> None:
             crowd.reach(node.endpoint)
             more(crowd, OPERATIONS_BETWEEN, f"of {number} members")
         while len(cluster.nodes) > 1:
-            leader = cluster.leader()
-            leaving = leader if len(cluster.nodes) % 2 else others(cluster, leader)[0]
+            leaving = cluster.leader() if len(cluster.nodes) % 2 else cluster.follower()
             crowd.leave(leaving.endpoint)
             members.shrink(cluster, leaving)
             more(crowd, OPERATIONS_BETWEEN, f"of {len(cluster.nodes)} members")
@@ -53,8 +48,7 @@ def test_a_cluster_grows_to_five_and_shrinks_to_one() -> None:
 def test_a_dead_member_is_replaced(dead: str) -> None:
     with quorate_cluster(3) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "of three members")
-        leader = cluster.leader()
-        lost = leader if dead == "leader" else others(cluster, leader)[0]
+        lost = cluster.leader() if dead == "leader" else cluster.follower()
         lost.kill()
         crowd.leave(lost.endpoint)
         cluster.nodes.remove(lost)
@@ -71,16 +65,14 @@ def test_a_dead_member_is_replaced(dead: str) -> None:
 def test_a_member_moves_to_another_address(moved: str) -> None:
     with quorate_cluster(3) as cluster, traffic(cluster.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before the move")
-        leader = cluster.leader()
-        node = leader if moved == "leader" else others(cluster, leader)[0]
+        node = cluster.leader() if moved == "leader" else cluster.follower()
         crowd.leave(node.endpoint)
         old, port = node.peer_url, free_port()
         node.peer_port = port
-        members.update(others(cluster, node)[0], old, node.peer_url)
+        members.update(cluster.others(node)[0], old, node.peer_url)
         node.stop()
         node.flags = members.changed(node.flags, old, node.peer_url)
-        node.start()
-        node.wait_ready()
+        node.start_and_wait()
         crowd.reach(node.endpoint)
         more(crowd, OPERATIONS_BETWEEN, "after the move")
         no_read_failed(crowd)
@@ -103,7 +95,7 @@ def test_a_new_member_that_contacts_a_lagging_one_waits_for_others() -> None:
     with quorate_cluster(3, "--strict-reconfig-check=false") as cluster:  # or no member is added while one is down
         lagging = cluster.nodes[0]
         lagging.kill()
-        leader, follower = others(cluster, lagging)
+        leader, follower = cluster.others(lagging)
         node = servers.newcomer(cluster, "late")
         members.add(leader, node.peer_url, learner=True)
         cluster.nodes.append(node)
@@ -128,14 +120,13 @@ def answers(node: Node) -> bool:
 
 def test_a_removed_member_stays_out() -> None:
     with quorate_cluster(3) as cluster:
-        node = others(cluster, cluster.leader())[0]
+        node = cluster.follower()
         members.shrink(cluster, node)
         node.start()
-        wait_until(lambda: members.has_ended(node), "a removed member ends again", members.WITHIN_S)
+        node.wait_ended(members.WITHIN_S)
         assert "removed" in node.log_tail()
         cluster.nodes.append(node)
         shutil.rmtree(node.data_dir)
         members.add(cluster.nodes[0], node.peer_url, learner=False)
         node.flags = (*node.flags, "--initial-cluster-state", "existing")
-        node.start()
-        node.wait_ready()
+        node.start_and_wait()

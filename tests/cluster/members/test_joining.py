@@ -1,7 +1,6 @@
 """A member takes no gRPC calls and reports no readiness before it has joined its cluster."""
 
 import socket
-from dataclasses import replace
 from pathlib import Path
 
 import grpc
@@ -29,8 +28,7 @@ def test_clients_leave_a_member_out_until_it_has_joined(tmp_path: Path) -> None:
     ):
         node, other = cluster.nodes
         systemd.bind(str(tmp_path / "notify"))
-        environment = {**node.product.environment, "NOTIFY_SOCKET": str(tmp_path / "notify")}
-        node.product = replace(node.product, environment=environment)
+        node.product = node.product.with_environment(NOTIFY_SOCKET=str(tmp_path / "notify"))
         node.start()
         wait_until(lambda: page(node, "/livez")[0] == 200, "the probes answer")
         assert [200, 200, 503] == [page(node, path)[0] for path in ("/metrics", "/console/", "/health")]

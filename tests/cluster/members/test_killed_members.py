@@ -8,19 +8,18 @@ import itertools
 import random
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 
 from harness import seeds
-from harness.checking.traffic import Traffic, traffic
+from harness.checking.traffic import traffic
 from harness.deadlines import wait_until
 from harness.faults.system_calls import Place, killing, needs_strace
 from harness.nodes import members, servers
-from harness.nodes.cluster import product_cluster, quorate_cluster
 from harness.nodes.servers import Cluster, Node
-from tests.cluster.catching_up import SMALL_SEGMENTS, images_received, same_everywhere, write_much
+from tests.cluster.catching_up import forgetful_cluster, images_received, same_everywhere, write_much
 from tests.cluster.checked_load import judged, more
 
 pytestmark = pytest.mark.timeout(400)
@@ -57,77 +56,67 @@ def a_killed(cluster: Cluster, whom: str, newcomer: Node | None = None) -> Node:
     return leader if whom == "leader" else next(n for n in cluster.nodes if n not in (leader, newcomer))
 
 
-def settled(cluster: Cluster, crowd: Traffic) -> None:
-    more(crowd, OPERATIONS_BETWEEN, "after the kill")
-
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    """Three members. Each test adds a fourth one, and one leaves again."""
-    with quorate_cluster(3) as cluster:
-        yield cluster
-
-
 def newcomer(cluster: Cluster) -> Node:
     return servers.newcomer(cluster, f"newcomer{next(NUMBERS)}")
 
 
+# The next tests share one cluster. Each adds a fourth member, and one leaves again.
 @pytest.mark.parametrize("whom", ["leader", "follower"])
 @pytest.mark.parametrize("learner", [True, False], ids=["learner", "voter"])
-def test_a_member_is_added_although_another_is_killed(cluster: Cluster, learner: bool, whom: str) -> None:
+def test_a_member_is_added_although_another_is_killed(three: Cluster, learner: bool, whom: str) -> None:
     seed = seeds.drawn()
-    with traffic(cluster.endpoints) as crowd:
+    with traffic(three.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before")
-        node = newcomer(cluster)
-        victim = a_killed(cluster, whom)
-        by = next(other for other in cluster.nodes if other is not victim)
+        node = newcomer(three)
+        victim = a_killed(three, whom)
+        by = three.others(victim)[0]
         killed_during(lambda: members.add(by, node.peer_url, learner=learner), victim, random.Random(seed))
-        settled(cluster, crowd)
-        cluster.nodes.append(node)
+        more(crowd, OPERATIONS_BETWEEN, "after the kill")
+        three.nodes.append(node)
         node.start()
         if learner:
             members.promote(by, node.peer_url)
         node.wait_ready(members.WITHIN_S)
-        settled(cluster, crowd)
-        judged(cluster, crowd)
-    members.shrink(cluster, node)
+        more(crowd, OPERATIONS_BETWEEN, "after the kill")
+        judged(three, crowd)
+    members.shrink(three, node)
 
 
 @pytest.mark.parametrize("whom", ["leader", "newcomer"])
-def test_a_learner_is_promoted_although_a_member_is_killed(cluster: Cluster, whom: str) -> None:
+def test_a_learner_is_promoted_although_a_member_is_killed(three: Cluster, whom: str) -> None:
     seed = seeds.drawn()
-    with traffic(cluster.endpoints) as crowd:
+    with traffic(three.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before")
-        node = newcomer(cluster)
-        members.add(cluster.nodes[0], node.peer_url, learner=True)
+        node = newcomer(three)
+        members.add(three.nodes[0], node.peer_url, learner=True)
         node.start()
-        victim = a_killed(cluster, whom, node)
-        by = next(other for other in cluster.nodes if other is not victim)
-        cluster.nodes.append(node)
+        victim = a_killed(three, whom, node)
+        by = three.others(victim)[0]
+        three.nodes.append(node)
         killed_during(lambda: members.promote(by, node.peer_url), victim, random.Random(seed))
         node.wait_ready(members.WITHIN_S)
-        settled(cluster, crowd)
-        judged(cluster, crowd)
-    members.shrink(cluster, node)
+        more(crowd, OPERATIONS_BETWEEN, "after the kill")
+        judged(three, crowd)
+    members.shrink(three, node)
 
 
 @pytest.mark.parametrize("whom", ["leader", "follower"])
 @pytest.mark.parametrize("removed", ["the killed", "another"])
-def test_a_member_is_removed_although_another_is_killed(cluster: Cluster, removed: str, whom: str) -> None:
+def test_a_member_is_removed_although_another_is_killed(three: Cluster, removed: str, whom: str) -> None:
     seed = seeds.drawn()
-    members.grow(cluster, cluster.nodes[0], f"newcomer{next(NUMBERS)}")
-    with traffic(cluster.endpoints) as crowd:
+    members.grow(three, three.nodes[0], f"newcomer{next(NUMBERS)}")
+    with traffic(three.endpoints) as crowd:
         more(crowd, OPERATIONS_BETWEEN, "before")
-        victim = a_killed(cluster, whom)
-        rest = [node for node in cluster.nodes if node is not victim]
+        victim = a_killed(three, whom)
+        rest = three.others(victim)
         gone, by = (victim, rest[0]) if removed == "the killed" else (rest[1], rest[0])
         crowd.leave(gone.endpoint)
         killed_during(lambda: members.remove(by, gone.peer_url), victim, random.Random(seed))
-        wait_until(lambda: members.has_ended(gone), "the removed member ends", members.WITHIN_S)
-        cluster.nodes.remove(gone)
+        gone.wait_ended(members.WITHIN_S)
+        three.nodes.remove(gone)
         gone.kill()
-        settled(cluster, crowd)
-        judged(cluster, crowd)
+        more(crowd, OPERATIONS_BETWEEN, "after the kill")
+        judged(three, crowd)
 
 
 def killed_at(node: Node, place: Place) -> None:
@@ -143,17 +132,14 @@ def killed_at(node: Node, place: Place) -> None:
     wait_until(is_reached_or_past, f"{place} is reached, or the image is there", KILLED_WITHIN_S)
     node.kill()
     node.product = product
-    node.start()
-    node.wait_ready()
+    node.start_and_wait()
 
 
 @needs_strace
 def test_a_follower_killed_at_any_point_of_a_transfer_gets_its_image() -> None:
-    product = servers.quorate()
-    product = replace(product, environment={**product.environment, **SMALL_SEGMENTS})
-    with product_cluster(product, 3, "--snapshot-catchup-entries", "20") as cluster:
-        follower = next(node for node in cluster.nodes if node is not cluster.leader())
-        others = [node for node in cluster.nodes if node is not follower]
+    with forgetful_cluster() as cluster:
+        follower = cluster.follower()
+        others = cluster.others(follower)
         for place in random.Random(seeds.fixed(4)).sample(INSTALLING, 2):
             follower.kill()
             write_much(others[0], IMAGE_WRITES)

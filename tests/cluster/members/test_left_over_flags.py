@@ -10,17 +10,17 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import grpc
 import pytest
-from click.testing import CliRunner
 
 from harness.callers.rpc import calling
 from harness.deadlines import wait_until
 from harness.nodes import members
+from harness.nodes.calls import get, put
 from harness.nodes.cluster import paused, quorate_cluster
-from harness.nodes.servers import Cluster, Node
-from quorate.ctl import quoratectl, quorateutl
+from harness.nodes.servers import Cluster, Node, restore_flags
+from quorate.ctl import quoratectl
 from quorate.proto import rpc_pb2 as rpc
 from tests.cluster.disks.healing import heals
-from tests.cluster.writing import get, put
+from tests.ctl.offline import utl_ok
 
 FORCE = "--force-new-cluster"
 SECOND = "has begun a second history"
@@ -51,14 +51,6 @@ def three_members(is_grown: bool, disk: str) -> Iterator[Cluster]:
         yield cluster
 
 
-def restore(node: Node) -> None:
-    flags = dict(zip(node.flags[::2], node.flags[1::2], strict=False))
-    names = ("--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls")
-    words = ["snapshot", "restore", str(node.directory / "saved"), *(f"{name}={flags[name]}" for name in names)]
-    result = CliRunner().invoke(quorateutl.main, words)
-    assert 0 == result.exit_code, result.output
-
-
 def read(node: Node) -> list[bytes] | None:
     """The values of a linearizable read; None without an answer."""
     with suppress(grpc.RpcError), calling(node.endpoint) as caller:
@@ -87,7 +79,7 @@ def test_a_member_ends_in_the_cluster_or_with_one_sentence(
         first, *others = cluster.nodes
         usual, join = first.flags, f"--join=http://{others[0].endpoint}"
         if disk == "restored":
-            restore(first)
+            utl_ok("snapshot", "restore", cluster.directory / "saved", *restore_flags(first.flags))
             for node in others * (not is_grown):  # a new leader does not know how far the member's log had come
                 node.kill()
                 node.start()
@@ -119,7 +111,7 @@ def test_a_member_ends_in_the_cluster_or_with_one_sentence(
             with paused(others[0]), paused(others[1]):
                 first.kill()
                 first.start()
-                wait_until(lambda: members.has_ended(first), "it does not serve again")
+                first.wait_ended()
         if sentence:  # follow the advice
             first.kill()
             if sentence == SECOND:

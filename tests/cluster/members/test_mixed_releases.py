@@ -1,10 +1,8 @@
 """Members of an earlier release and of this one agree on the leases of a caller that is no user."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from itertools import product
 from pathlib import Path
-from urllib.request import urlopen
 
 import grpc
 import pytest
@@ -12,7 +10,8 @@ import pytest
 from harness.callers.rpc import Caller, calling
 from harness.deadlines import wait_until
 from harness.nodes import releases
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.calls import enable_auth, login
+from harness.nodes.cluster import page, quorate_cluster
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
@@ -20,26 +19,15 @@ from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
 PATIENT = ("--election-timeout", "3000", "--bcrypt-cost", "4")
 
 
-@contextmanager
-def acting(node: Node, token: str) -> Iterator[Caller]:
-    with calling(node.endpoint, (("token", token),)) as caller:
-        yield caller
-
-
-def login(node: Node, name: str) -> str:
-    with calling(node.endpoint) as caller:
-        return str(caller.unary("Auth/Authenticate", rpc.AuthenticateRequest(name=name, password="p")).token)
+def acting(node: Node, token: str) -> AbstractContextManager[Caller]:
+    return calling(node.endpoint, (("token", token),))
 
 
 def deleted_user(node: Node) -> str:
     """Enable auth. Returns the JWT of a user that no longer exists."""
-    with calling(node.endpoint) as caller:
-        for name in ("root", "app"):
-            caller.unary("Auth/UserAdd", rpc.AuthUserAddRequest(name=name, password="p"))
-        caller.unary("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
-        caller.unary("Auth/AuthEnable", rpc.AuthEnableRequest())
-    token = login(node, "app")
-    with acting(node, login(node, "root")) as root:
+    enable_auth(node, "p", "app")
+    token = login(node, "app", "p")
+    with acting(node, login(node, "root", "p")) as root:
         root.unary("Auth/UserDelete", rpc.AuthUserDeleteRequest(name="app"))
     return token
 
@@ -69,12 +57,12 @@ def test_members_of_two_releases_have_the_same_leases(tmp_path: Path, commit: st
         cluster.start()
         wait_until(lambda: cluster_version(new) == version, f"the cluster version is {version}")
         stranger = deleted_user(new)
-        token = login(new, "root")
+        token = login(new, "root", "p")
         for is_restarted, node in product((False, True), cluster.nodes):
             if is_restarted and node is new:  # storage then learns the cluster version from consensus
                 new.stop()
                 new.start()
-                wait_until(lambda: b"true" in health(new), "the member serves again")
+                wait_until(lambda: page(new, "/health")[0] == 200, "the member serves again")
             number = 100 * is_restarted + 10 * cluster.nodes.index(node)
             with acting(node, token) as root, acting(node, stranger) as caller:
                 root.unary("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=number + 1, TTL=600))
@@ -88,9 +76,3 @@ def test_members_of_two_releases_have_the_same_leases(tmp_path: Path, commit: st
             assert leases(old, token) == found
             is_refused = node is old and commit == releases.FIRST
             assert {number + 1 if is_refused else number + 2} == found & {number + 1, number + 2}
-
-
-def health(node: Node) -> bytes:
-    with suppress(OSError), urlopen(f"http://{node.endpoint}/health", timeout=5) as answer:
-        return bytes(answer.read())
-    return b""

@@ -1,8 +1,6 @@
 """Answers of the peer port to plain HTTP clients, compared with those of real etcd."""
 
-import http.client
 import json
-import subprocess
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,10 +8,11 @@ import grpc
 import pytest
 
 from harness.callers.rpc import calling
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, quorate_cluster
-from harness.nodes.servers import Cluster, Node
-from harness.programs.etcd import etcdctls
+from harness.nodes import members, servers
+from harness.nodes.calls import enable_auth, login
+from harness.nodes.cluster import fetch, product_cluster, quorate_cluster, single_node
+from harness.nodes.servers import Node
+from harness.programs.etcd import etcdctl, etcdctls, product_or_skip
 from quorate.client import Client
 from quorate.proto import rpc_pb2 as rpc
 from quorate.testing.ports import HOST
@@ -21,23 +20,15 @@ from quorate.testing.ports import HOST
 
 def ask(node: Node, method: str, path: str, body: str = "", **headers: str) -> tuple[int, str, str]:
     """Return the status, content type and body of an answer."""
-    connection = http.client.HTTPConnection(HOST, node.peer_port, timeout=20)
-    try:
-        connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
-        answer = connection.getresponse()
-        return answer.status, answer.headers.get("Content-Type", ""), answer.read().decode()
-    finally:
-        connection.close()
+    named = {name.replace("_", "-"): value for name, value in headers.items()}
+    answer = fetch(f"{HOST}:{node.peer_port}", method, path, body, named)
+    return answer.status, answer.headers.get("Content-Type", ""), answer.text
 
 
 @pytest.fixture(scope="module")
 def both() -> Iterator[tuple[Node, Node]]:
     """Run a node of each product with the same history."""
-    try:
-        product = servers.etcd()
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
-    with quorate_cluster() as own, product_cluster(product) as other:
+    with product_cluster(product_or_skip()) as other, quorate_cluster() as own:
         for cluster in (own, other):
             with Client(cluster.endpoints, timeout_s=20.0) as client:
                 for number in range(10):
@@ -94,25 +85,15 @@ def test_a_request_for_another_cluster_is_rejected(both: tuple[Node, Node]) -> N
 
 
 def test_a_learner_can_be_promoted_through_the_peer_port() -> None:
-    with quorate_cluster(2, ready=False) as cluster:
-        _promote(cluster)
-
-
-def _promote(cluster: Cluster) -> None:
-    first, second = cluster.nodes
-    position = first.flags.index("--initial-cluster")
-    alone = f"{first.name}=http://127.0.0.1:{first.peer_port}"
-    first.flags = (*first.flags[: position + 1], alone, *first.flags[position + 2 :])
-    first.start()
-    first.wait_ready()
-    with calling(first.endpoint) as caller:
-        url = f"http://127.0.0.1:{second.peer_port}"
-        request = rpc.MemberAddRequest(peerURLs=[url], isLearner=True)
-        number = caller.unary("Cluster/MemberAdd", request).member.ID
+    with quorate_cluster(1) as cluster:
+        (first,) = cluster.nodes
+        second = servers.newcomer(cluster, "second")
+        cluster.nodes.append(second)
+        members.add(first, second.peer_url, learner=True)
+        number = members.members(first)[second.peer_url].ID
         status, _, text = ask(first, "POST", f"/members/promote/{number}")
         assert status == 412
         assert "in sync with leader" in text
-        second.flags = (*second.flags, "--initial-cluster-state", "existing")
         second.start()
         while True:
             status, _, text = ask(first, "POST", f"/members/promote/{number}")
@@ -123,27 +104,20 @@ def _promote(cluster: Cluster) -> None:
 
 
 def test_a_promotion_through_the_peer_port_needs_root_while_auth_is_on() -> None:
-    with quorate_cluster(1, "--bcrypt-cost", "4") as cluster, calling(cluster.endpoints[0]) as caller:
-        for name in ("root", "alice"):
-            caller.unary("Auth/UserAdd", rpc.AuthUserAddRequest(name=name, password="p"))
-        caller.unary("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
-        caller.unary("Auth/AuthEnable", rpc.AuthEnableRequest())
-        root, alice = (
-            caller.unary("Auth/Authenticate", rpc.AuthenticateRequest(name=name, password="p")).token
-            for name in ("root", "alice")
-        )
+    with single_node("--bcrypt-cost", "4") as node:
+        enable_auth(node, "p", "alice")
+        root, alice = (login(node, name, "p") for name in ("root", "alice"))
         for token, expected in (
             ("", "etcdserver: user name is empty"),
             ("made.7", "etcdserver: invalid auth token"),
             (alice, "etcdserver: permission denied"),
             (root, "membership: ID not found"),
         ):
-            assert expected == ask(cluster.nodes[0], "POST", "/members/promote/77", Authorization=token)[2].strip()
+            assert expected == ask(node, "POST", "/members/promote/77", Authorization=token)[2].strip()
 
 
 def test_etcdctl_gets_status_health_and_members_from_the_peer_port() -> None:
-    with quorate_cluster(1) as cluster:
-        node = cluster.nodes[0]
+    with single_node() as node:
         address = f"{HOST}:{node.peer_port}"
         with calling(address) as asked, calling(node.endpoint) as usual:
             usual.unary("KV/Put", rpc.PutRequest(key=b"secret", value=b"x"))
@@ -159,13 +133,6 @@ def test_etcdctl_gets_status_health_and_members_from_the_peer_port() -> None:
             ):
                 with pytest.raises(grpc.RpcError):
                     asked.unary(name, request)
-        for version, etcdctl in etcdctls().items():
+        for program in etcdctls().values():
             for words in (["endpoint", "status"], ["endpoint", "health"], ["member", "list"]):
-                done = subprocess.run(
-                    [etcdctl, "--endpoints", f"http://{address}", *words],
-                    capture_output=True,
-                    text=True,
-                    timeout=60,
-                    env={"ETCDCTL_API": "3"},
-                )
-                assert not done.returncode, (version, words, done.stderr)
+                etcdctl("--endpoints", f"http://{address}", *words, program=program)

@@ -2,32 +2,21 @@
 
 import json
 import shutil
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
 from harness.deadlines import wait_until
 from harness.nodes import members
 from harness.nodes.cluster import quorate_cluster, restart_service
+from harness.nodes.members import joiner
 from harness.nodes.secure import encrypt, secured_cluster
-from harness.nodes.servers import Cluster, Node
+from harness.nodes.servers import Node
 from quorate.client import Client
-from quorate.ctl import quoratectl, quorateutl
+from quorate.ctl import quoratectl
+from tests.ctl.offline import utl_ok
 
 Capture = pytest.CaptureFixture[str]
-
-
-def joiner(cluster: Cluster, name: str, *flags: str) -> Node:
-    node = Node(cluster.nodes[0].product, name, cluster.directory)
-    node.flags = (*node.own_flags([])[:-2], "--join", f"http://{cluster.nodes[0].endpoint}", *flags)
-    cluster.nodes.append(node)
-    return node
-
-
-def logged(node: Node, text: str) -> Callable[[], bool]:
-    return lambda: text in node.log_path.read_text()
 
 
 def has_joined(node: Node) -> None:
@@ -57,15 +46,15 @@ def test_a_replacement_survives_a_kill_at_every_step(capsys: Capture) -> None:
         first, _, lost = cluster.nodes
         eager = joiner(cluster, "eager", "--replace", lost.name)
         eager.start()
-        wait_until(lambda: members.has_ended(eager), "it is refused")
+        eager.wait_ended()
         assert "is not replaced" in eager.log_path.read_text()
         lost.kill()
         wait_until(lambda: "silent" in doctor(capsys, "--endpoints", first.endpoint), "doctor misses the member")
         node = joiner(cluster, "new", "--replace", lost.name)
         for step in ("starting an etcd", "removed the lost", "as a learner", "started a new member"):
             node.start()
-            is_added = step == "as a learner" and first.metric("quorate_learners")  # just before the last kill
-            wait_until(lambda step=step, is_added=is_added: is_added or logged(node, step)(), step, 60)
+            if not (step == "as a learner" and first.metric("quorate_learners")):  # added just before the last kill
+                node.wait_logged(step, 60)
             node.kill()
         assert 1 == first.metric("quorate_learners")
         node.start()
@@ -76,14 +65,12 @@ def test_a_replacement_survives_a_kill_at_every_step(capsys: Capture) -> None:
         assert ["infra1", "infra2", "new"] == voters(first)
         node.kill()
         shutil.rmtree(node.data_dir)
-        node.start()
-        node.wait_ready()
+        node.start_and_wait()
         wait_until(lambda: not members.members(first)[node.peer_url].isLearner, "it has healed", 60)
         assert ["infra1", "infra2", "new"] == voters(first)
         for one in (first, node):  # the URL of --join is dead now
             one.kill()
-        node.start()
-        node.wait_ready()
+        node.start_and_wait()
 
 
 def test_a_cluster_returns_from_the_loss_of_its_majority(capsys: Capture) -> None:
@@ -98,8 +85,7 @@ def test_a_cluster_returns_from_the_loss_of_its_majority(capsys: Capture) -> Non
             node.kill()
         wait_until(lambda: "no-majority" in doctor(capsys, *at), "doctor sees no majority")
         first.kill()
-        result = CliRunner().invoke(quorateutl.main, ["recover", str(first.data_dir), "--keep", first.name])
-        assert 0 == result.exit_code, result.output
+        result = utl_ok("recover", first.data_dir, "--keep", first.name)
         first.start()
         for node in lost:  # with their old flags, and at the same time
             shutil.rmtree(node.data_dir)
@@ -115,11 +101,9 @@ def test_a_cluster_returns_from_the_loss_of_its_majority(capsys: Capture) -> Non
 def test_a_forgotten_force_new_cluster_removes_nobody() -> None:
     with quorate_cluster(2) as cluster:
         first = cluster.nodes[0]
-        for node in cluster.nodes:
-            node.kill()
+        cluster.kill()
         first.flags += ("--force-new-cluster",)
-        first.start()
-        first.wait_ready()
+        first.start_and_wait()
         node = joiner(cluster, "new")
         node.start()
         has_joined(node)
@@ -142,7 +126,7 @@ def test_joining_and_doctor_work_with_certificates_and_users(tmp_path: Path, cap
         node = joiner(secured.cluster, "new")
         encrypt(secured.authority, node)
         node.start()
-        wait_until(lambda: members.has_ended(node), "it is refused")
+        node.wait_ended()
         assert "--discovery-user names" in node.log_path.read_text()
         node.flags += ("--discovery-user=root:secret",)
         node.start()

@@ -12,6 +12,7 @@ from pathlib import Path
 from harness.deadlines import wait_until
 from harness.nodes import processes, releases, servers
 from harness.nodes.cluster import page, product_cluster
+from harness.nodes.servers import restore_flags
 from quorate.client import Client
 from quorate.node.backup_state import BackupState
 from quorate.testing import Cluster, Node
@@ -36,10 +37,7 @@ def doctor(node, *flags):
 
 
 def restore(node, place, *moment, status=0):
-    own = node.own_flags(node.cluster)
-    given = dict(zip(own[::2], own[1::2], strict=True))
-    names = ("--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls")
-    return run("quorateutl", "restore", place, *moment, *(f"{name}={given[name]}" for name in names), status=status)
+    return run("quorateutl", "restore", place, *moment, *restore_flags(node.own_flags(node.cluster)), status=status)
 
 
 def state(node):
@@ -137,10 +135,8 @@ def test_what_the_release_before_has_shipped_is_restored_and_continued(tmp_path)
         (node,) = cluster.nodes
         revisions = []
         for product in (earlier, servers.quorate(), earlier, servers.quorate()):
-            node.stop()
             node.product = product
-            node.start()
-            node.wait_ready()
+            node.stop_and_start()
             with Client(node.endpoint) as client:
                 revisions.append(client.put("k", str(len(revisions))).header.revision)
             wait_until(

@@ -7,12 +7,12 @@ import grpc
 
 from harness.callers.rpc import calling, refusal
 from harness.deadlines import wait_until
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.calls import alarms, ask, hash_of, put
+from harness.nodes.cluster import quorate_cluster, single_node
 from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2
 from quorate.storage.db import schema
 from quorate.wire import errors
-from tests.cluster.writing import put
 
 
 def test_a_member_whose_value_was_changed_on_disk_is_found_and_named() -> None:
@@ -28,43 +28,31 @@ def test_a_member_whose_value_was_changed_on_disk_is_found_and_named() -> None:
             seal = schema.seal_of(record, previous, changed)
             database.execute("UPDATE history SET kv = ?, crc = ? WHERE id = ?", (changed, seal, record))
         victim.start()
-        wait_until(lambda: (victim_id, rpc_pb2.CORRUPT) in alarms(cluster.nodes[0]), "the alarm is on", 60)
+        alarm = rpc_pb2.AlarmMember(memberID=victim_id, alarm=rpc_pb2.CORRUPT)
+        wait_until(lambda: alarm in alarms(cluster.nodes[0]), "the alarm is on", 60)
 
 
 def test_the_history_is_compacted_automatically() -> None:
-    with quorate_cluster(1, "--auto-compaction-retention", "1s") as cluster:
-        node = cluster.nodes[0]
+    with single_node("--auto-compaction-retention", "1s") as node:
         revision = put(node, b"k", b"1")
         wait_until(lambda: compact_revision(node) >= revision, "the put's revision is compacted", 30)
 
 
-def hash_of(node: Node) -> int:
-    with calling(node.endpoint) as caller:
-        return int(caller.unary("Maintenance/HashKV", rpc_pb2.HashKVRequest()).hash)
-
-
 def compact_revision(node: Node) -> int:
-    with calling(node.endpoint) as caller:
-        return int(caller.unary("Maintenance/HashKV", rpc_pb2.HashKVRequest()).compact_revision)
-
-
-def alarms(node: Node) -> set[tuple[int, int]]:
-    with calling(node.endpoint) as caller:
-        answer = caller.unary("Maintenance/Alarm", rpc_pb2.AlarmRequest())
-    return {(alarm.memberID, alarm.alarm) for alarm in answer.alarms}
+    return int(ask(node, "Maintenance/HashKV", rpc_pb2.HashKVRequest()).compact_revision)
 
 
 def test_downgrades_are_rejected_and_cancelling_none_succeeds() -> None:
     actions = rpc_pb2.DowngradeRequest.DowngradeAction
     with quorate_cluster() as cluster, calling(cluster.nodes[0].endpoint) as caller:
 
-        def ask(action: rpc_pb2.DowngradeRequest.DowngradeAction.ValueType, version: str = "") -> str:
+        def downgrade(action: rpc_pb2.DowngradeRequest.DowngradeAction.ValueType, version: str = "") -> str:
             request = rpc_pb2.DowngradeRequest(action=action, version=version)
             try:
                 return str(caller.unary("Maintenance/Downgrade", request).version)
             except grpc.RpcError as error:
                 return refusal(error)[1]
 
-        wait_until(lambda: ask(actions.CANCEL) == "3.7", "the cluster version is decided")
-        assert ask(actions.VALIDATE, "old") == errors.WRONG_DOWNGRADE_VERSION_FORMAT.text
-        assert ask(actions.ENABLE, "3.4.0") == errors.INVALID_DOWNGRADE_TARGET_VERSION.text
+        wait_until(lambda: downgrade(actions.CANCEL) == "3.7", "the cluster version is decided")
+        assert downgrade(actions.VALIDATE, "old") == errors.WRONG_DOWNGRADE_VERSION_FORMAT.text
+        assert downgrade(actions.ENABLE, "3.4.0") == errors.INVALID_DOWNGRADE_TARGET_VERSION.text

@@ -7,17 +7,10 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from harness.deadlines import wait_until
-from harness.nodes.cluster import page, quorate_cluster, restart_service, service_pid
+from harness.nodes.cluster import SERVICES, page, restart_service, service_pid
 from quorate.api.metrics.page import RESTARTS
 
 PAGES = ("/health", "/livez", "/readyz", "/readyz/non_learner", "/livez/nothing", "/version", "/metrics")
-SERVICES = ("consensus", "storage", "watch", "api")
-
-
-@pytest.fixture(scope="module")
-def node():
-    with quorate_cluster() as cluster:
-        yield cluster.nodes[0]
 
 
 def counters(node) -> dict:

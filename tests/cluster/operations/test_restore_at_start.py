@@ -164,13 +164,9 @@ def test_members_restore_under_mutual_tls(tmp_path):
         revision = secured.put(nodes[0], b"k", b"v")
         wait_until(lambda: any(state(node).revision >= revision for node in nodes), "the change is shipped")
         for node in nodes:
-            node.kill()
-        for node in nodes:
-            shutil.rmtree(node.data_dir)
-            node.start()
-        for node in nodes:
-            secured.wait_ready(node)
-            assert b"v" == secured.get(node, b"k")
+            lose(node)
+        secured.cluster.start()
+        assert [b"v"] * 3 == [secured.get(node, b"k") for node in nodes]
 
 
 @pytest.mark.parametrize("left", ["the draft", "the database"])

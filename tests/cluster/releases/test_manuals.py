@@ -4,13 +4,12 @@ import ast
 import re
 import shlex
 import subprocess
-from collections.abc import Iterator
 from typing import Any, Final
 
 import pytest
 
 from harness.nodes import releases
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.servers import Node
 from quorate.client import Client
 
 # Python examples that need another program to end, TLS files, or a cluster of their own.
@@ -19,10 +18,9 @@ ENDLESS: Final = re.compile(r"^ *(async )?for .* in client\.(observe|watch)\(.*\
 KEYS: Final = ("accounts/a", "accounts/b", "config/limits", "counter", "services/a", "services/b", "services/c")
 
 
-@pytest.fixture(scope="module")
-def endpoint() -> Iterator[str]:
-    with quorate_cluster(1) as cluster:
-        yield cluster.endpoints[0]
+@pytest.fixture
+def endpoint(node: Node) -> str:
+    return node.endpoint
 
 
 def page(version: str, path: str, endpoint: str) -> str:

@@ -2,7 +2,6 @@
 
 import pytest
 
-from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
 from harness.programs import etcd, reference
@@ -25,6 +24,5 @@ def swap(node):
 def ended(node):
     """Start a member that is expected to end with an error. Returns the end of its log."""
     node.start()
-    wait_until(lambda: node.process.poll() is not None, "the member ends")
-    assert node.process.returncode
+    assert node.wait_ended()
     return node.log_tail()

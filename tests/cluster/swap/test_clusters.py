@@ -64,15 +64,14 @@ def test_a_member_goes_back_to_etcd_only_while_it_waits(tmp_path):
             end()
             swap(first)
             wait_waiting(first)
-        wait_until(lambda: WAITING in (first.directory / f"{first.name}.log").read_text(), "the log says that it waits")
+        first.wait_logged(WAITING)
         assert f"{second.name} still runs etcd: swap it" in ctl(first, "doctor")
         assert "stop it first" in unswap(first, wal_dir).stderr
         first.stop()
         first.product = etcd
         ended(first)
         assert 0 == unswap(first, wal_dir).returncode
-        first.start()
-        first.wait_ready()
+        first.start_and_wait()
 
         for node in (first, second):
             node.kill()
@@ -92,10 +91,9 @@ def test_a_member_that_converts_answers_probes_and_can_be_stopped(tmp_path):
         wait_until(lambda: page(node, "/livez")[0] == 200, "the member is alive")
         assert (503, f"{CONVERTING}\n") == page(node, "/readyz")
         node.process.terminate()
-        wait_until(lambda: node.process.poll() is not None, "the member ends")
+        node.wait_ended()
         stall.unlink()
-        node.start()
-        node.wait_ready()
+        node.start_and_wait()
         assert "converted the data of etcd" in (tmp_path / "log").read_text()
 
 

@@ -22,7 +22,7 @@ from harness.deadlines import wait_until
 from harness.nodes.cluster import restart_service
 from harness.nodes.secure import LOCAL, Secured, issue, secured_cluster
 from harness.nodes.servers import Node
-from harness.programs.etcd import RECORDED_WITH, generation
+from harness.programs.etcd import RECORDED_WITH, etcdctl, generation
 from harness.tls.authority import DAY, Authority
 from quorate.node.tls.certificates import Issued, Purpose, Subject
 from quorate.proto import auth_pb2, rpc_pb2
@@ -72,18 +72,11 @@ def say(port: int, words: bytes, context: ssl.SSLContext | None = None) -> bytes
 
 @pytest.mark.parametrize("version", RECORDED_WITH)
 def test_etcdctl_works_through_every_member(secured: Secured, version: str) -> None:
-    def etcdctl(*words: str) -> str:
-        command = [generation(version).ctl, *secured.etcdctl_flags, *words]
-        done = subprocess.run(
-            command, capture_output=True, text=True, env={"ETCDCTL_API": "3"}, timeout=60, check=False
-        )
-        assert done.returncode == 0, done.stderr
-        return done.stdout
-
-    assert etcdctl("put", "foo", version) == "OK\n"
-    assert etcdctl("get", "foo", "--print-value-only") == f"{version}\n"
-    assert len(etcdctl("endpoint", "health").splitlines()) == 3 or version == "3.4"
-    assert etcdctl("endpoint", "status").count("https://") == 3
+    ctl = partial(etcdctl, *secured.etcdctl_flags, program=generation(version).ctl)
+    assert ctl("put", "foo", version) == "OK\n"
+    assert ctl("get", "foo", "--print-value-only") == f"{version}\n"
+    assert len(ctl("endpoint", "health").splitlines()) == 3 or version == "3.4"
+    assert ctl("endpoint", "status").count("https://") == 3
 
 
 def test_grpcio_and_httpx_and_curl_work(secured: Secured) -> None:
@@ -96,11 +89,8 @@ def test_grpcio_and_httpx_and_curl_work(secured: Secured) -> None:
     curl = shutil.which("curl")
     if curl is None:
         pytest.skip("curl is not installed")
-    files = ["--cacert", str(secured.authority.ca_file), "--cert", secured.cert, "--key", secured.key]
-    shown = subprocess.run(
-        [curl, "--silent", *files, f"https://{one.endpoint}/health"], capture_output=True, timeout=60, check=True
-    )
-    assert json.loads(shown.stdout)["health"] == "true"
+    shown = subprocess.check_output([curl, "-s", *secured.file_flags, f"https://{one.endpoint}/health"], timeout=60)
+    assert json.loads(shown)["health"] == "true"
 
 
 def test_the_peer_port_lists_members_only_with_a_certificate(secured: Secured) -> None:
@@ -112,8 +102,7 @@ def test_the_peer_port_lists_members_only_with_a_certificate(secured: Secured) -
 
 def test_the_health_check_of_containers_supports_tls(secured: Secured) -> None:
     node = secured.cluster.nodes[0]
-    files = ["--cacert", str(secured.authority.ca_file), "--cert", secured.cert, "--key", secured.key]
-    command = [sys.executable, "-m", "quorate.node.check", *files, f"https://{node.endpoint}"]
+    command = [sys.executable, "-m", "quorate.node.check", *secured.file_flags, f"https://{node.endpoint}"]
     environment = {**os.environ, **node.product.environment}
     checked = subprocess.run(command, capture_output=True, text=True, env=environment, timeout=60, check=False)
     assert checked.returncode == 0, checked.stderr
@@ -135,15 +124,11 @@ def test_an_expiring_certificate_causes_a_warning(secured: Secured) -> None:
     usual = node.flags
     node.flags = (*usual, "--cert-file", cert, "--key-file", key)
     try:
-        node.stop()
-        node.start()
-        secured.wait_ready(node)
-        wait_until(lambda: "certificate expires soon" in node.log_path.read_text(), "the log warns")
+        node.stop_and_start()
+        node.wait_logged("certificate expires soon")
     finally:
         node.flags = usual
-        node.stop()
-        node.start()
-        secured.wait_ready(node)
+        node.stop_and_start()
 
 
 @pytest.mark.parametrize("side", ["client", "peer"])
@@ -213,7 +198,7 @@ def test_certificates_rotate_without_a_restart_or_lost_connections(secured: Secu
         assert not set(before) & set(after)
         caller.unary("KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"rotated"))
     restart_service(nodes[0], "consensus")  # its new connections to the others use the new certificates
-    secured.wait_ready(nodes[0])
+    nodes[0].wait_ready()
     assert secured.get(nodes[0], b"k") == b"rotated"
 
 

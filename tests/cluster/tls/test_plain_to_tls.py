@@ -8,8 +8,8 @@ import pytest
 
 from harness.nodes.cluster import quorate_cluster
 from harness.nodes.secure import issue, peer_flags
-from harness.nodes.servers import Cluster, Node
-from harness.programs.etcd import etcdctls
+from harness.nodes.servers import Node
+from harness.programs.etcd import etcdctl, etcdctls
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2
@@ -18,16 +18,11 @@ from tests.cluster.writing import assert_nothing_lost, writing
 WRITES_BETWEEN = 20  # writes acknowledged after each step: the cluster serves while only some members have TLS
 
 
-def update_peer_urls(cluster: Cluster, node: Node) -> None:
+def update_peer_urls(node: Node) -> None:
     """Run the procedure's `member update` command."""
-    (etcdctl, *_) = etcdctls().values()
-    command = [etcdctl, "--endpoints", node.endpoint, "member"]
-    arguments = ["update", f"{node.status()['member_id']:x}", f"--peer-urls=https://127.0.0.1:{node.peer_port}"]
-    done = subprocess.run(
-        [*command, *arguments], capture_output=True, text=True, env={"ETCDCTL_API": "3"}, timeout=60, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    assert f"Member {node.status()['member_id']:16x} updated in cluster" in done.stdout
+    member_id, url = node.status()["member_id"], f"https://127.0.0.1:{node.peer_port}"
+    printed = etcdctl("--endpoints", node.endpoint, "member", "update", f"{member_id:x}", f"--peer-urls={url}")
+    assert f"Member {member_id:16x} updated in cluster" in printed
 
 
 def restart_with_tls(authority: Authority, node: Node) -> None:
@@ -46,7 +41,7 @@ def test_a_plain_cluster_gets_tls_member_by_member_without_loss(tmp_path: Path) 
         with writing(cluster) as writer:
             writer.wait_for(WRITES_BETWEEN)
             for node in cluster.nodes:
-                update_peer_urls(cluster, node)
+                update_peer_urls(node)
                 writer.wait_for(WRITES_BETWEEN)
                 restart_with_tls(authority, node)
                 writer.wait_for(WRITES_BETWEEN)
@@ -61,15 +56,7 @@ def test_a_plain_cluster_gets_tls_member_by_member_without_loss(tmp_path: Path) 
 
 def peer_schemes(node: Node) -> list[str]:
     """The schemes of all peer URLs in a member's list."""
-    (etcdctl, *_) = etcdctls().values()
-    listed = subprocess.run(
-        [etcdctl, "--endpoints", node.endpoint, "member", "list"],
-        capture_output=True,
-        text=True,
-        env={"ETCDCTL_API": "3"},
-        timeout=60,
-        check=True,
-    ).stdout
+    listed = etcdctl("--endpoints", node.endpoint, "member", "list")
     return [line.split(", ")[3].partition("://")[0] for line in listed.splitlines()]
 
 

@@ -2,44 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
-from harness.callers.rpc import Caller, calling
-from harness.nodes.cluster import quorate_cluster, restart_service
-from harness.nodes.servers import Cluster
+from harness.callers.rpc import Caller
+from harness.nodes.calls import put
+from harness.nodes.cluster import restart_service
+from harness.nodes.servers import Node
 from quorate.proto import rpc_pb2
 from tests.cluster.watching import history
-from tests.cluster.writing import put
 
 BACKLOG = 2000  # revisions
 BEYOND = 20
-
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with quorate_cluster(1) as made:
-        yield made
-
-
-@pytest.fixture
-def caller(cluster: Cluster) -> Iterator[Caller]:
-    with calling(cluster.nodes[0].endpoint) as made:
-        yield made
 
 
 def delete(caller: Caller, key: bytes) -> int:
     return int(caller.unary("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key)).header.revision)
 
 
-def test_a_watch_from_the_compact_revision_includes_its_deletion(cluster: Cluster, caller: Caller) -> None:
+def test_a_watch_from_the_compact_revision_includes_its_deletion(node: Node, caller: Caller) -> None:
     """etcd #18089 and #19179: compaction removed the tombstone."""
-    put(cluster.nodes[0], b"gone", b"1")
+    put(node, b"gone", b"1")
     deleted = delete(caller, b"gone")
     caller.unary("KV/Compact", rpc_pb2.CompactionRequest(revision=deleted, physical=True))
     assert history(caller, deleted, deleted) == [(deleted, b"gone", b"")]
-    restart_service(cluster.nodes[0], "storage")
+    restart_service(node, "storage")
     assert history(caller, deleted, deleted) == [(deleted, b"gone", b"")]
 
 
@@ -49,9 +35,8 @@ def watch(key: bytes, start_revision: int) -> rpc_pb2.WatchRequest:
 
 
 @pytest.mark.parametrize("restarted", ["nothing", "watch", "storage"])
-def test_a_watch_on_a_future_revision_receives_nothing_older(cluster: Cluster, caller: Caller, restarted: str) -> None:
+def test_a_watch_on_a_future_revision_receives_nothing_older(node: Node, caller: Caller, restarted: str) -> None:
     """etcd #20221: after a restart the watch received older events."""
-    node = cluster.nodes[0]
     future = put(node, b"later", b"0") + BEYOND
     call = caller.stream("Watch/Watch", [watch(b"later", future)], 30.0)
     assert next(call).created
@@ -71,9 +56,8 @@ def test_a_watch_on_a_future_revision_receives_nothing_older(cluster: Cluster, c
     assert told == sorted(set(told))
 
 
-def test_requested_progress_waits_for_lagging_watchers(cluster: Cluster, caller: Caller) -> None:
+def test_requested_progress_waits_for_lagging_watchers(node: Node, caller: Caller) -> None:
     """etcd #15220: progress was reported while an older watcher of the stream was still behind."""
-    node = cluster.nodes[0]
     first = put(node, b"progress", b"0")
     pairs = [rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"progress", value=b"1"))]
     for _ in range(BACKLOG):

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import json
-import queue
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
-import grpc
 import pytest
 
-from harness.callers.rpc import Caller, calling, refusal
+from harness.callers.rpc import Caller, calling
 from harness.deadlines import wait_until
-from harness.nodes.cluster import quorate_cluster
-from harness.nodes.servers import Cluster, Node
+from harness.nodes.calls import WatchStream, put, refused
+from harness.nodes.cluster import quorate_cluster, single_node
+from harness.nodes.servers import Node
 from quorate.proto import kv_pb2, rpc_pb2
 from quorate.testing.ports import HOST
 from quorate.wire import errors
@@ -27,70 +25,14 @@ TIMEOUT_S = 30.0
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with quorate_cluster(
-        1, f"--max-request-bytes={REQUEST_BYTES_MAX}", f"--watch-progress-notify-interval={PROGRESS_MS}ms"
-    ) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def node(cluster: Cluster) -> Node:
-    return cluster.nodes[0]
-
-
-@pytest.fixture
-def caller(node: Node) -> Iterator[Caller]:
-    with calling(node.endpoint) as caller:
-        yield caller
-
-
-class Stream:
-    """A Watch call with explicit requests."""
-
-    def __init__(self, caller: Caller) -> None:
-        self._requests: queue.SimpleQueue[rpc_pb2.WatchRequest | None] = queue.SimpleQueue()
-        self.call = caller.stream("Watch/Watch", iter(self._requests.get, None), TIMEOUT_S)
-
-    def create(self, key: bytes, range_end: bytes = b"", **options: Any) -> rpc_pb2.WatchResponse:
-        """Create a watcher and return the answer, which precedes all its events."""
-        self.say_create(key, range_end, **options)
-        return self.next()
-
-    def say_create(self, key: bytes, range_end: bytes = b"", **options: Any) -> None:
-        create = rpc_pb2.WatchCreateRequest(key=key, range_end=range_end, **options)
-        self._requests.put(rpc_pb2.WatchRequest(create_request=create))
-
-    def cancel(self, watch_id: int) -> None:
-        self._requests.put(rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=watch_id)))
-
-    def ask_progress(self) -> None:
-        self._requests.put(rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()))
-
-    def next(self) -> rpc_pb2.WatchResponse:
-        response: rpc_pb2.WatchResponse = next(self.call)
-        return response
-
-    def half_close(self) -> None:
-        self._requests.put(None)
-
-
-@contextmanager
-def watching(caller: Caller) -> Iterator[Stream]:
-    stream = Stream(caller)
-    try:
-        yield stream
-    finally:
-        stream.half_close()
-        stream.call.cancel()
-
-
-def put(caller: Caller, key: bytes, value: bytes = b"v") -> int:
-    return int(caller.unary("KV/Put", rpc_pb2.PutRequest(key=key, value=value)).header.revision)
+def node() -> Iterator[Node]:
+    flags = f"--max-request-bytes={REQUEST_BYTES_MAX}", f"--watch-progress-notify-interval={PROGRESS_MS}ms"
+    with single_node(*flags) as started:
+        yield started
 
 
 def test_a_half_closed_stream_continues(caller: Caller) -> None:
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         assert stream.create(b"half").created
         stream.half_close()
         revisions = [put(caller, b"half") for _ in range(3)]
@@ -113,15 +55,15 @@ def test_a_half_closed_stream_of_the_gateway_continues(node: Node, caller: Calle
 
 @pytest.mark.parametrize("watch_id", [7, -7, (1 << 63) - 1, -(1 << 63)])
 def test_a_client_may_choose_any_watch_id(caller: Caller, watch_id: int) -> None:
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         assert stream.create(b"chosen", watch_id=watch_id).watch_id == watch_id
         again = stream.create(b"chosen", watch_id=watch_id)
         assert (again.created, again.canceled, again.watch_id) == (True, True, -1)
         assert errors.DUPLICATE_WATCH_ID.text == again.cancel_reason
         put(caller, b"chosen")
         assert stream.next().watch_id == watch_id
-        stream.cancel(12345)  # no event is expected for this one
-        stream.cancel(watch_id)
+        stream.send_cancel(12345)  # no event is expected for this one
+        stream.send_cancel(watch_id)
         cancelled = stream.next()
         assert (cancelled.canceled, cancelled.watch_id, cancelled.cancel_reason) == (True, watch_id, "")
         assert stream.create(b"chosen").watch_id == 0
@@ -136,7 +78,7 @@ def test_a_client_may_choose_any_watch_id(caller: Caller, watch_id: int) -> None
     ],
 )
 def test_an_invalid_watcher_gets_the_reason(caller: Caller, asked: dict[str, Any], reason: str) -> None:
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         answer = stream.create(**asked)
         assert (answer.created, answer.canceled, answer.watch_id) == (True, True, -1)
         assert answer.cancel_reason == reason
@@ -144,10 +86,10 @@ def test_an_invalid_watcher_gets_the_reason(caller: Caller, asked: dict[str, Any
 
 
 def test_a_watcher_from_the_highest_possible_revision_waits(caller: Caller) -> None:
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         assert stream.create(b"late", start_revision=(1 << 63) - 1).created
         put(caller, b"late")
-        stream.ask_progress()  # not answered while a start revision is in the future
+        stream.request_progress()  # not answered while a start revision is in the future
         assert stream.create(b"late").created
         revision = put(caller, b"late")
         response = stream.next()
@@ -155,7 +97,7 @@ def test_a_watcher_from_the_highest_possible_revision_waits(caller: Caller) -> N
 
 
 def test_progress_is_sent_at_the_interval_on_request(caller: Caller) -> None:
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         stream.create(b"quiet/1")
         notified = stream.create(b"quiet/2", progress_notify=True).watch_id
         revisions = []
@@ -170,7 +112,7 @@ def test_progress_is_sent_at_the_interval_on_request(caller: Caller) -> None:
 
 
 def test_manual_progress_covers_all_watchers_of_the_stream(caller: Caller) -> None:
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         stream.create(b"asked/1")
         stream.create(b"asked/2", start_revision=1)
         revision = put(caller, b"asked/1")
@@ -178,8 +120,8 @@ def test_manual_progress_covers_all_watchers_of_the_stream(caller: Caller) -> No
 
         def is_told() -> bool:
             """No progress is reported while a watcher still reads history. The stream itself continues."""
-            stream.ask_progress()
-            stream.say_create(b"asked/3")
+            stream.request_progress()
+            stream.send_create(b"asked/3")
             response = stream.next()
             while not response.created:
                 assert (response.watch_id, len(response.events)) == (-1, 0)
@@ -194,7 +136,7 @@ def test_manual_progress_covers_all_watchers_of_the_stream(caller: Caller) -> No
 
 def test_large_responses_are_fragmented_on_request(caller: Caller) -> None:
     values = {b"large/%02d" % number: b"x" * 90_000 for number in range(20)}
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         pieces = stream.create(b"large/", b"large0", fragment=True).watch_id
         whole = stream.create(b"large/", b"large0").watch_id
         for key, value in values.items():
@@ -202,7 +144,7 @@ def test_large_responses_are_fragmented_on_request(caller: Caller) -> None:
         for _ in values:
             stream.next(), stream.next()
         request = rpc_pb2.DeleteRangeRequest(key=b"large/", range_end=b"large0")
-        with watching(caller) as other:
+        with WatchStream(caller) as other:
             other.create(b"large/", b"large0", fragment=True, prev_kv=True)
             deleted = caller.unary("KV/DeleteRange", request).header.revision
             responses = [other.next()]
@@ -220,7 +162,7 @@ def test_large_responses_are_fragmented_on_request(caller: Caller) -> None:
 
 def test_deletes_and_puts_can_be_filtered_out(caller: Caller) -> None:
     filters = rpc_pb2.WatchCreateRequest
-    with watching(caller) as stream:
+    with WatchStream(caller) as stream:
         puts = stream.create(b"both", filters=[filters.NODELETE]).watch_id
         deletes = stream.create(b"both", filters=[filters.NOPUT]).watch_id
         put(caller, b"both")
@@ -231,26 +173,20 @@ def test_deletes_and_puts_can_be_filtered_out(caller: Caller) -> None:
 
 def test_only_streams_that_require_a_leader_end_without_one() -> None:
     with quorate_cluster(3) as cluster:
-        leader = cluster.leader()
-        others = [node for node in cluster.nodes if node is not leader]
+        leader, *others = cluster.leader_first()
         with (
             calling(others[0].endpoint, HASLEADER) as demanding,
             calling(others[0].endpoint) as patient,
-            watching(demanding) as ending,
-            watching(patient) as staying,
+            WatchStream(demanding) as ending,
+            WatchStream(patient) as staying,
         ):
             assert ending.create(b"a").created
             assert staying.create(b"a").created
             leader.kill()
             others[1].kill()
-            with pytest.raises(grpc.RpcError) as ended:
-                ending.next()
-            assert refusal(ended.value) == ("UNAVAILABLE", errors.NO_LEADER.text)
-            with pytest.raises(grpc.RpcError) as refused:
-                Stream(demanding).next()
-            assert refusal(refused.value) == ("UNAVAILABLE", errors.NO_LEADER.text)
-            others[1].start()
-            others[1].wait_ready()
-            with calling(others[1].endpoint) as caller:
-                revision = put(caller, b"a")
+            assert refused(ending.next) == ("UNAVAILABLE", errors.NO_LEADER.text)
+            with WatchStream(demanding) as new:
+                assert refused(new.next) == ("UNAVAILABLE", errors.NO_LEADER.text)
+            others[1].start_and_wait()
+            revision = put(others[1], b"a")
             assert [event.kv.mod_revision for event in staying.next().events] == [revision]
