@@ -10,66 +10,62 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster
+from harness.nodes.cluster import product_cluster, quorate_cluster
+from harness.nodes.secure import serve_tls
 from harness.nodes.servers import Cluster
 from harness.programs.etcd import generation
 from quorate.client import AsyncClient, Client
-from quorate.ctl import quoratectl, quorateutl
+from quorate.ctl import quoratectl
 from quorate.ctl.admin import check
 from quorate.ctl.keys.mirror import Mirror
 from quorate.testing.ports import free_port
+from tests.ctl.offline import utl_ok
 
 WAIT_S = 20.0
 
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[Cluster]:
-    with product_cluster(servers.quorate()) as cluster:
+    with quorate_cluster() as cluster:
         yield cluster
 
 
-def test_a_mirror_copies_existing_keys_and_new_changes(node: Cluster) -> None:
-    async def mirror() -> dict[bytes, bytes]:
-        async with AsyncClient(node.endpoints) as client:
-            for number in range(5):
-                await client.put(f"from/{number}", str(number))
-            copying = Mirror(client, client, b"from/", b"to/", ops_max=2)
-            running = asyncio.create_task(copying.run())
-            async with asyncio.timeout(WAIT_S):
-                while not (await client.get("to/4")).kvs:
-                    pass
-                await client.put("from/5", "new")
-                await client.delete("from/0")
-                while (await client.get("to/0")).kvs or copying.total < 7:  # the counter rises when the answer arrives
-                    pass
-            running.cancel()
-            assert copying.total == 7
-            return {kv.key: kv.value for kv in (await client.get_prefix("to/")).kvs}
-
+async def test_a_mirror_copies_existing_keys_and_new_changes(node: Cluster) -> None:
+    async with AsyncClient(node.endpoints) as client:
+        for number in range(5):
+            await client.put(f"from/{number}", str(number))
+        copying = Mirror(client, client, b"from/", b"to/", ops_max=2)
+        running = asyncio.create_task(copying.run())
+        async with asyncio.timeout(WAIT_S):
+            while not (await client.get("to/4")).kvs:
+                pass
+            await client.put("from/5", "new")
+            await client.delete("from/0")
+            while (await client.get("to/0")).kvs or copying.total < 7:  # the counter rises when the answer arrives
+                pass
+        running.cancel()
+        assert copying.total == 7
+        copied = {kv.key: kv.value for kv in (await client.get_prefix("to/")).kvs}
     expected = {f"to/{number}".encode(): str(number).encode() for number in range(1, 5)} | {b"to/5": b"new"}
-    assert asyncio.run(mirror()) == expected
+    assert copied == expected
 
 
-def test_a_mirror_copies_large_values_from_the_first_revision_on(node: Cluster) -> None:
-    async def mirror() -> int:
-        async with AsyncClient(node.endpoints) as client:
-            for number in range(4):
-                await client.put(f"large/{number}", b"x" * 600_000)
-            revision = (await client.put("large/end", "")).header.revision
-            await client.compact(revision)
-            running = asyncio.create_task(Mirror(client, client, b"large/", b"copied/", ops_max=128).run(rev=1))
-            async with asyncio.timeout(WAIT_S):
-                while not (await client.get("copied/end")).kvs and not running.done():
-                    pass
-            if running.done():
-                running.result()
-            running.cancel()
-            return (await client.get_prefix("copied/", count_only=True)).count
-
-    assert asyncio.run(mirror()) == 5
+async def test_a_mirror_copies_large_values_from_the_first_revision_on(node: Cluster) -> None:
+    async with AsyncClient(node.endpoints) as client:
+        for number in range(4):
+            await client.put(f"large/{number}", b"x" * 600_000)
+        revision = (await client.put("large/end", "")).header.revision
+        await client.compact(revision)
+        running = asyncio.create_task(Mirror(client, client, b"large/", b"copied/", ops_max=128).run(rev=1))
+        async with asyncio.timeout(WAIT_S):
+            while not (await client.get("copied/end")).kvs and not running.done():
+                pass
+        if running.done():
+            running.result()
+        running.cancel()
+        assert (await client.get_prefix("copied/", count_only=True)).count == 5
 
 
 def test_a_failing_command_of_a_watch_is_named_and_ends_it(node: Cluster, capfd: pytest.CaptureFixture[str]) -> None:
@@ -145,10 +141,7 @@ def test_a_snapshot_is_saved_completely_or_not_at_all(node: Cluster, tmp_path: P
 def test_commands_support_tls_with_and_without_verification(
     tmp_path: Path, capsysbinary: pytest.CaptureFixture[bytes]
 ) -> None:
-    made = CliRunner().invoke(
-        quorateutl.main, ["cert", "cluster", str(tmp_path), "--member", "default=127.0.0.1", "--client", "alice"]
-    )
-    assert made.exit_code == 0, made.output
+    utl_ok("cert", "cluster", tmp_path, "--member", "default=127.0.0.1", "--client", "alice")
     files = {name: str(tmp_path / f"{name}.pem") for name in ("ca", "default-server", "default-server-key")}
     flags = [
         *("--cert-file", files["default-server"], "--key-file", files["default-server-key"]),
@@ -157,10 +150,9 @@ def test_commands_support_tls_with_and_without_verification(
     own = ["--cert", str(tmp_path / "alice.pem"), "--key", str(tmp_path / "alice-key.pem")]
     with product_cluster(servers.etcd(), 1, *flags, ready=False) as cluster:
         member = cluster.nodes[0]
-        plain, secured = f"http://{member.endpoint}", f"https://{member.endpoint}"
-        member.flags = tuple(flag.replace(plain, secured) for flag in member.flags)
+        serve_tls(member)
         member.start()
-        endpoint = ["--endpoints", secured, "--command-timeout", "20s"]
+        endpoint = ["--endpoints", f"https://{member.endpoint}", "--command-timeout", "20s"]
         assert quoratectl.run([*endpoint, "put", "a", "1", "--cacert", files["ca"], *own]) == 0
         assert quoratectl.run([*endpoint, "get", "a", "-w", "json", "--insecure-skip-tls-verify", *own]) == 0
         assert json.loads(capsysbinary.readouterr().out.splitlines()[-1])["count"] == 1
@@ -187,17 +179,13 @@ def test_a_snapshot_can_be_piped_without_messages_in_between(node: Cluster, tmp_
     assert (piped.returncode, piped.stderr.splitlines()[0]) == (0, b"Snapshot saved at /dev/stdout")
     assert hashlib.sha256(piped.stdout[:-32]).digest() == piped.stdout[-32:]
     (tmp_path / "image").write_bytes(piped.stdout)
-    status = CliRunner().invoke(quorateutl.main, ["snapshot", "status", str(tmp_path / "image")])
-    assert status.exit_code == 0, status.output
+    utl_ok("snapshot", "status", tmp_path / "image")
 
 
 def test_a_backup_can_be_restored_into_the_root_of_a_volume(node: Cluster, tmp_path: Path) -> None:
     assert ctl(node, "snapshot", "save", f"{tmp_path}/image").returncode == 0
     (tmp_path / "volume" / "lost+found").mkdir(parents=True)
-    restored = CliRunner().invoke(
-        quorateutl.main, ["snapshot", "restore", f"{tmp_path}/image", "--data-dir", f"{tmp_path}/volume"]
-    )
-    assert restored.exit_code == 0, restored.output
+    utl_ok("snapshot", "restore", tmp_path / "image", "--data-dir", tmp_path / "volume")
     assert sorted(path.name for path in (tmp_path / "volume").iterdir()) == ["lost+found", "member"]
 
 

@@ -4,13 +4,13 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import contextmanager
 from pathlib import Path
 
 import click
 import pytest
 
 from harness.deadlines import wait_until
+from harness.nodes.processes import running
 from harness.programs import etcd
 from quorate.ctl import quoratectl, quorateutl
 from quorate.ctl.flags import GLOBAL
@@ -21,6 +21,7 @@ from quorate.wire.versions import ETCD_VERSION
 
 BIN = Path(sys.executable).parent
 WAIT_S = 30
+PIPES = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
 SAMPLES = {"duration": "3s", "boolean": "true", "path": __file__, "file": __file__, "directory": "."}
 PROGRAMS = {"etcdctl": quoratectl.cli, "etcdutl": quorateutl.main, "etcd": proxies.cli}
 
@@ -120,15 +121,6 @@ def test_under_etcds_name_the_version_is_etcds(tmp_path, ours, theirs):
     assert printed == f"{theirs} version: {ETCD_VERSION}\nAPI version: 3.7\n"
 
 
-@contextmanager
-def running(*command, **more):
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, **more) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
 def runs(pid):
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
@@ -153,7 +145,7 @@ ORPHAN = "(setsid sh -c 'echo $$; exec sleep 300' &); sleep 300"
 def test_a_command_takes_its_children_along(node, words, script, cause):
     with (
         node.client() as client,
-        running(BIN / "quoratectl", "--endpoints", node.endpoint, *words, "sh", "-c", script) as process,
+        running([BIN / "quoratectl", "--endpoints", node.endpoint, *words, "sh", "-c", script], **PIPES) as process,
     ):
         client.put("exec", "v")
         pid = int(next(line for line in process.stdout if line.strip().isdigit()))
@@ -195,7 +187,8 @@ main = loaded.main
 loaded.main = lambda: (print(flush=True), main())
 start.{program}()
 """
-    with running(sys.executable, "-c", start, *words, env=os.environ | {"ETCDCTL_ENDPOINTS": absent}) as process:
+    environment = os.environ | {"ETCDCTL_ENDPOINTS": absent}
+    with running([sys.executable, "-c", start, *words], env=environment, **PIPES) as process:
         process.stdout.readline()
         with pytest.raises(subprocess.TimeoutExpired):
             process.wait(0.3)

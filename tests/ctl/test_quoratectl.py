@@ -19,7 +19,7 @@ from quorate.ctl.output.go_json import Json
 from quorate.ctl.settings import Settings, credentials
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import rpc_pb2 as rpc
-from tests.ctl.offline import assert_refused, utl
+from tests.ctl.offline import assert_refused, utl, utl_ok
 
 NO_PORT = "port of a URL must be at most 65535: http://a:99999"
 
@@ -255,8 +255,7 @@ def _environment() -> dict[str, str]:
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish", "powershell"])
 def test_the_offline_tool_has_completion_scripts_too(shell: str) -> None:
-    written = utl("completion", shell)
-    assert written.exit_code == 0
+    written = utl_ok("completion", shell)
     assert "_QUORATEUTL_COMPLETE" in written.stdout
 
 

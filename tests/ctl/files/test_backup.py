@@ -13,6 +13,7 @@ import pytest
 from harness import seeds
 from harness.callers.rpc import calling
 from harness.nodes import servers
+from harness.programs.etcd import product_or_skip
 from quorate.consensus.start import bootstrap
 from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, rpc_pb2
@@ -20,7 +21,7 @@ from quorate.storage.db import schema, snapshot
 from quorate.wire.identity import TokenGrant
 from quorate.wire.messages import Op
 from tests.consensus.start.starts import nobody
-from tests.ctl.offline import assert_refused, utl
+from tests.ctl.offline import assert_refused, utl, utl_ok
 from tests.storage.member import Member
 
 ETCD_SNAPSHOT = Path(__file__).parents[1] / "data" / "etcd-3.4-snapshot.db.gz"
@@ -70,8 +71,7 @@ def restored(file: Path, directory: Path, *flags: str, name: str = "a") -> Confi
     """The settings of a member restored from the file."""
     url = next(pair.split("=")[1] for pair in THREE.split(",") if pair.startswith(name))
     chosen = ("--name", name, "--data-dir", str(directory), "--initial-cluster", THREE)
-    result = utl("snapshot", "restore", file, *chosen, "--initial-advertise-peer-urls", url, *flags)
-    assert result.exit_code == 0, result.output
+    utl_ok("snapshot", "restore", file, *chosen, "--initial-advertise-peer-urls", url, *flags)
     return Config(name=name, data_dir=str(directory))
 
 
@@ -262,12 +262,8 @@ def test_an_etcd_snapshot_becomes_a_member_with_the_same_history(etcd_snapshot: 
 
 
 def test_the_history_of_a_real_etcd_has_the_same_hash_before_and_after(tmp_path: Path) -> None:
-    try:
-        product = servers.etcd()
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
     dice = random.Random(seeds.fixed(4))
-    with servers.running(product, 1) as cluster, calling(cluster.endpoints[0]) as etcd:
+    with servers.running(product_or_skip(), 1) as cluster, calling(cluster.endpoints[0]) as etcd:
         etcd.unary("Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=77, TTL=5000))
         for number in range(200):
             key = b"k%d" % dice.randrange(20)

@@ -8,26 +8,27 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import Result
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import NameOID
 
 from quorate.ctl.files import cfssl
-from quorate.ctl.quorateutl import main
 from quorate.node.tls import certificates
+from tests.ctl.offline import assert_refused, utl, utl_ok
 
 
 def run(*arguments: str | Path) -> Result:
-    return CliRunner().invoke(main, ["cert", *map(str, arguments)])
+    return utl("cert", *arguments)
+
+
+def succeeds(*arguments: str | Path) -> Result:
+    return utl_ok("cert", *arguments)
 
 
 def test_one_command_creates_all_certificates_of_a_cluster(tmp_path: Path) -> None:
-    made = run(
-        "cluster", tmp_path, "--member", "m1=10.0.0.1,m1.example", "--member", "m2=10.0.0.2", "--client", "alice"
-    )
-    assert made.exit_code == 0, made.output
+    succeeds("cluster", tmp_path, "--member", "m1=10.0.0.1,m1.example", "--member", "m2=10.0.0.2", "--client", "alice")
     names = ["ca", "m1-server", "m1-peer", "m2-server", "m2-peer", "alice"]
     assert sorted(f"{n}{end}" for n in names for end in (".pem", "-key.pem")) == sorted(
         p.name for p in tmp_path.iterdir()
@@ -37,11 +38,9 @@ def test_one_command_creates_all_certificates_of_a_cluster(tmp_path: Path) -> No
         context.load_cert_chain(tmp_path / f"{name}.pem", tmp_path / f"{name}-key.pem")
     server = certificates.read(tmp_path / "m1-server.pem", tmp_path / "m1-server-key.pem")
     assert {"10.0.0.1", "m1.example", "localhost", "127.0.0.1"} <= set(certificates.hosts_of(server.certificate))
-    checked = run("check", "--ca", tmp_path / "ca.pem", *(tmp_path / f"{name}.pem" for name in names[1:]))
-    assert checked.exit_code == 0, checked.output
-    again = run("cluster", tmp_path, "--member", "m3=10.0.0.3")
-    assert again.exit_code == 0
-    assert run("check", "--ca", tmp_path / "ca.pem", tmp_path / "m3-peer.pem").exit_code == 0
+    succeeds("check", "--ca", tmp_path / "ca.pem", *(tmp_path / f"{name}.pem" for name in names[1:]))
+    succeeds("cluster", tmp_path, "--member", "m3=10.0.0.3")
+    succeeds("check", "--ca", tmp_path / "ca.pem", tmp_path / "m3-peer.pem")
 
 
 def test_a_directory_that_cannot_be_created_is_named(tmp_path: Path) -> None:
@@ -70,12 +69,9 @@ def test_files_written_for_cfssl_work_unchanged(tmp_path: Path) -> None:
     (tmp_path / "server.json").write_text(
         json.dumps({"CN": "coreos1", "hosts": ["10.0.0.68", "ext.example.com"], "key": {"algo": "ecdsa", "size": 256}})
     )
-    assert run("ca", tmp_path, "--csr", tmp_path / "ca-csr.json").exit_code == 0
-    issued = run(
-        "issue", tmp_path, "coreos1", "--csr", tmp_path / "server.json", "--config", tmp_path / "ca-config.json",
-        "--config-profile", "server",
-    )  # fmt: skip
-    assert issued.exit_code == 0, issued.output
+    succeeds("ca", tmp_path, "--csr", tmp_path / "ca-csr.json")
+    files = ["--csr", tmp_path / "server.json", "--config", tmp_path / "ca-config.json"]
+    succeeds("issue", tmp_path, "coreos1", *files, "--config-profile", "server")
     shown = run("show", tmp_path / "coreos1.pem").output
     assert "subject: CN=coreos1" in shown
     assert "hosts: ext.example.com, 10.0.0.68" in shown
@@ -89,15 +85,12 @@ def test_files_written_for_cfssl_work_unchanged(tmp_path: Path) -> None:
 
 
 def test_certificates_that_expire_soon_or_have_another_ca_fail_the_check(tmp_path: Path) -> None:
-    assert run("cluster", tmp_path / "a", "--member", "m=h", "--days", "5").exit_code == 0
-    assert run("cluster", tmp_path / "b", "--member", "m=h").exit_code == 0
-    soon = run("check", tmp_path / "a" / "m-peer.pem")
-    assert soon.exit_code == 1
-    assert "expires on" in soon.output
-    assert run("check", "--days", "1", tmp_path / "a" / "m-peer.pem").exit_code == 0
+    succeeds("cluster", tmp_path / "a", "--member", "m=h", "--days", "5")
+    succeeds("cluster", tmp_path / "b", "--member", "m=h")
+    assert_refused(run("check", tmp_path / "a" / "m-peer.pem"), "expires on")
+    succeeds("check", "--days", "1", tmp_path / "a" / "m-peer.pem")
     stranger = run("check", "--ca", tmp_path / "b" / "ca.pem", "--days", "1", tmp_path / "a" / "m-peer.pem")
-    assert stranger.exit_code == 1
-    assert "not signed by" in stranger.output
+    assert_refused(stranger, "not signed by")
 
 
 @pytest.mark.parametrize(
@@ -124,10 +117,8 @@ def test_a_wrong_call_is_answered_with_one_sentence(tmp_path: Path, arguments: l
 
 
 def test_a_ca_is_never_replaced(tmp_path: Path) -> None:
-    assert run("ca", tmp_path).exit_code == 0
-    second = run("ca", tmp_path)
-    assert second.exit_code == 1
-    assert "exists" in second.output
+    succeeds("ca", tmp_path)
+    assert_refused(run("ca", tmp_path), "exists")
 
 
 def test_odd_certificates_are_shown_and_damaged_keys_rejected(tmp_path: Path) -> None:
@@ -137,8 +128,7 @@ def test_odd_certificates_are_shown_and_damaged_keys_rejected(tmp_path: Path) ->
     builder = x509.CertificateBuilder(name, name, key.public_key(), 5, now, now + timedelta(days=90))
     plain = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.DER)
     (tmp_path / "plain.pem").write_text(ssl.DER_cert_to_PEM_cert(plain))
-    shown = run("show", tmp_path / "plain.pem")
-    assert shown.exit_code == 0, shown.output
+    shown = succeeds("show", tmp_path / "plain.pem")
     assert "ca: no" in shown.output
     point = key.public_key().public_bytes(serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
     (tmp_path / "bad.pem").write_text(ssl.DER_cert_to_PEM_cert(plain.replace(point, b"\4" + bytes(64))))
@@ -148,8 +138,7 @@ def test_odd_certificates_are_shown_and_damaged_keys_rejected(tmp_path: Path) ->
 
 
 def test_hosts_may_be_separated_by_blanks_too(tmp_path: Path) -> None:
-    made = run("cluster", tmp_path, "--member", "first node=127.0.0.1, 127.0.0.2 db.example.com,[::5],Bücher.example")
-    assert made.exit_code == 0, made.output
+    succeeds("cluster", tmp_path, "--member", "first node=127.0.0.1, 127.0.0.2 db.example.com,[::5],Bücher.example")
     named = certificates.hosts_of(certificates.load((tmp_path / "first node-server.pem").read_bytes()))
     wanted = {"127.0.0.1", "127.0.0.2", "db.example.com", "::5", "xn--bcher-kva.example", "localhost", "::1"}
     assert wanted == set(named)
@@ -159,11 +148,10 @@ def test_options_are_added_to_those_of_a_request_file(tmp_path: Path) -> None:
     (tmp_path / "m.json").write_text(json.dumps({"CN": "m", "hosts": ["10.0.0.1"], "names": [{"O": "Mine"}]}))
     signing = {"signing": {"default": {"expiry": "8760h"}}}
     (tmp_path / "config.json").write_text(json.dumps(signing))
-    assert run("ca", tmp_path).exit_code == 0
+    succeeds("ca", tmp_path)
     given = ["--hosts", "10.9.9.9", "--cn", "other", "--key", "ed25519", "--days", "3"]
     files = ["--csr", tmp_path / "m.json", "--config", tmp_path / "config.json"]
-    issued = run("issue", tmp_path, "m", "--profile", "server", *files, *given)
-    assert issued.exit_code == 0, issued.output
+    succeeds("issue", tmp_path, "m", "--profile", "server", *files, *given)
     certificate = certificates.load((tmp_path / "m.pem").read_bytes())
     assert certificates.hosts_of(certificate) == ["10.9.9.9"]
     assert certificate.subject.rfc4514_string() == "CN=other,O=Mine"
@@ -209,8 +197,8 @@ def test_the_key_identifier_of_the_ca_is_copied(tmp_path: Path) -> None:
     builder = builder.add_extension(x509.SubjectKeyIdentifier(b"truncated sha-256..."), critical=False)
     authority = certificates.Issued(builder.sign(key, hashes.SHA256()), key)
     certificates.write(authority, tmp_path / "ca.pem", tmp_path / "ca-key.pem")
-    assert run("issue", tmp_path, "m", "--profile", "peer", "--hosts", "m").exit_code == 0
-    assert run("check", "--ca", tmp_path / "ca.pem", tmp_path / "m.pem").exit_code == 0
+    succeeds("issue", tmp_path, "m", "--profile", "peer", "--hosts", "m")
+    succeeds("check", "--ca", tmp_path / "ca.pem", tmp_path / "m.pem")
     assert certificates.authority_key(certificates.load((tmp_path / "m.pem").read_bytes())) == b"truncated sha-256..."
     if shutil.which("openssl") is None:
         pytest.skip("openssl is not installed")
@@ -240,11 +228,11 @@ def test_a_renewed_certificate_differs_only_in_issuer_serial_and_time(tmp_path, 
     run("ca", new, "--key", key)
     (old / "client.pem").chmod(0o640)
     before = {path: path.read_bytes() for path in old.iterdir()}
-    assert 0 == run("renew", old, "--ca", new).exit_code
+    succeeds("renew", old, "--ca", new)
     changed = [path for path in old.iterdir() if path.read_bytes() != before[path]]
     assert {"m1-server", "m1-peer", "client", "proxy"} == {path.stem for path in changed}
     assert 0o640 == (old / "client.pem").stat().st_mode & 0o777
-    assert 0 == run("check", "--ca", new / "ca.pem", "--days", "9", *changed).exit_code
+    succeeds("check", "--ca", new / "ca.pem", "--days", "9", *changed)
 
     def lasting(certificate):
         extensions = {each for each in certificate.extensions if each.oid != x509.AuthorityKeyIdentifier.oid}

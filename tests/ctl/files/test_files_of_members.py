@@ -10,7 +10,7 @@ import pytest
 
 from quorate.ctl.files.backup import LACKS_WRITES
 from quorate.storage.backup import restoration
-from tests.ctl.offline import utl
+from tests.ctl.offline import utl, utl_ok
 from tests.storage.member import Member
 
 SUFFIXES = ("", "-wal", "-shm")
@@ -42,8 +42,7 @@ def copied(member: Member, directory: Path, *suffixes: str) -> Path:
 
 
 def status(path: Path) -> dict[str, int]:
-    result = utl("snapshot", "status", path, "-w", "json")
-    assert result.exit_code == 0, result.output
+    result = utl_ok("snapshot", "status", path, "-w", "json")
     return json.loads(result.stdout)
 
 
@@ -53,15 +52,13 @@ def test_rows_that_exist_only_in_the_wal_are_read_and_restored(member, tmp_path,
     assert (200, 201) == (status(path)["totalKey"], status(path)["revision"])
     hashed = utl("hashkv", path, "-w", "json")
     assert 201 == json.loads(hashed.stdout)["hashRevision"]
-    result = utl("snapshot", "restore", path, "--skip-hash-check", "--data-dir", tmp_path / "new")
-    assert result.exit_code == 0, result.output
+    result = utl_ok("snapshot", "restore", path, "--skip-hash-check", "--data-dir", tmp_path / "new")
     assert LACKS_WRITES not in result.output
     assert 200 == restoration.contents(tmp_path / "new" / "member" / "snap" / "db").live_keys
 
 
 def test_the_file_of_a_running_member_can_be_restored(member: Member, tmp_path: Path) -> None:
-    result = utl("snapshot", "restore", member.path, "--skip-hash-check", "--data-dir", tmp_path / "new")
-    assert result.exit_code == 0, result.output
+    utl_ok("snapshot", "restore", member.path, "--skip-hash-check", "--data-dir", tmp_path / "new")
     assert 200 == restoration.contents(tmp_path / "new" / "member" / "snap" / "db").live_keys
     write(member, 200, 210)
     assert 210 == status(member.path)["totalKey"]
@@ -77,8 +74,7 @@ def test_the_hash_of_a_file_includes_its_wal(member: Member, tmp_path: Path) -> 
 
 def test_a_file_without_its_wal_is_accepted_with_a_warning(member: Member, tmp_path: Path) -> None:
     path = copied(member, tmp_path / "copy", "")
-    result = utl("snapshot", "restore", path, "--skip-hash-check", "--data-dir", tmp_path / "new")
-    assert result.exit_code == 0, result.output
+    result = utl_ok("snapshot", "restore", path, "--skip-hash-check", "--data-dir", tmp_path / "new")
     assert LACKS_WRITES in result.output
     assert 100 == restoration.contents(tmp_path / "new" / "member" / "snap" / "db").live_keys
 

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.ctl import quoratectl
 from quorate.testing import Node
-from tests.ctl.offline import utl
+from tests.ctl.offline import utl, utl_ok
 
 
 @pytest.fixture(scope="module")
@@ -61,8 +61,7 @@ def test_a_huge_file_that_is_no_backup_is_refused_at_its_first_page(words, tmp_p
 def test_a_backup_is_read_from_a_pipe(backup, tmp_path):
     expected = utl("snapshot", "status", backup).output
     assert expected == utl("snapshot", "status", piped(tmp_path / "1", backup.read_bytes())).output
-    restored = utl("snapshot", "restore", piped(tmp_path / "2", backup.read_bytes()), f"--data-dir={tmp_path}/data")
-    assert restored.exit_code == 0, restored.output
+    utl_ok("snapshot", "restore", piped(tmp_path / "2", backup.read_bytes()), f"--data-dir={tmp_path}/data")
 
 
 def test_a_log_directory_may_exist_if_it_is_empty(backup, tmp_path):
@@ -87,7 +86,6 @@ def test_leftovers_of_a_node_do_not_hinder_a_restore(node, backup, end, tmp_path
     assert "not empty" in utl("snapshot", "restore", backup, "--data-dir", member.parent).output
     member.rename(tmp_path / "member")
     flags = (f"--initial-cluster=default={node.peer_url}", f"--initial-advertise-peer-urls={node.peer_url}")
-    restored = utl("snapshot", "restore", backup, "--data-dir", member.parent, *flags)
-    assert restored.exit_code == 0, restored.output
+    utl_ok("snapshot", "restore", backup, "--data-dir", member.parent, *flags)
     with node.start().client() as client:
         assert client.value("a") == b"precious"

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from harness.deadlines import wait_until
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.cluster import single_node
 from quorate.client import Client
 from tests.ctl.files.test_backup import ETCD_SNAPSHOT
 from tests.ctl.offline import assert_refused, utl
@@ -16,8 +16,7 @@ LIVE_BYTES = 200_000
 
 
 def test_a_defragmented_member_serves_its_data_from_a_smaller_file() -> None:
-    with quorate_cluster() as cluster:
-        node = cluster.nodes[0]
+    with single_node() as node:
         with Client(node.endpoint) as client:
             for number in range(200):
                 client.put(f"k{number % 20}", b"v" * (LIVE_BYTES // 20))
@@ -36,8 +35,7 @@ def test_a_defragmented_member_serves_its_data_from_a_smaller_file() -> None:
             assert "up-to-date" in utl("migrate", "--data-dir", node.data_dir, "--target-version", same).stderr
         refused = utl("migrate", "--data-dir", node.data_dir, "--target-version", "3.5")
         assert_refused(refused, "cannot migrate from storage version 3.6.0 to 3.5")
-        node.start()
-        node.wait_ready()
+        node.start_and_wait()
         with Client(node.endpoint) as client:
             assert list(client.get_prefix("k").kvs) == [kv for kv in before.kvs if kv.key.startswith(b"k")]
 
@@ -54,12 +52,10 @@ def test_directories_without_our_data_are_refused(tmp_path: Path) -> None:
 
 
 def test_a_start_removes_files_of_a_killed_process() -> None:
-    with quorate_cluster() as cluster:
-        node = cluster.nodes[0]
+    with single_node() as node:
         node.kill()
         leftovers = [node.data_dir / "member" / "snap" / name for name in ("image.tmp", "export-x.tmp")]
         for path in leftovers:
             path.write_bytes(b"half")
-        node.start()
-        node.wait_ready()
+        node.start_and_wait()
         wait_until(lambda: not any(path.exists() for path in leftovers), "leftovers are gone")

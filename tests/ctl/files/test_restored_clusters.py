@@ -1,21 +1,23 @@
 """Backups of running nodes, of Quorate and of etcd, restored as clusters that serve the same data."""
 
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
-from click.testing import Result
 
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster
-from harness.nodes.servers import Cluster, Node
+from harness.nodes.cluster import product_cluster, quorate_cluster
+from harness.nodes.servers import Cluster, Node, restore_flags
 from quorate.client import Client, CompactedError, EtcdError, methods
 from quorate.client.txn import Txn, put
 from quorate.ctl import quoratectl
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.auth_pb2 import Permission
 from tests.ctl.importing import etcds
-from tests.ctl.offline import assert_refused, utl
+from tests.ctl.offline import assert_refused, utl, utl_ok
 
 
 def fill(client: Client) -> int:
@@ -34,47 +36,56 @@ def save(node: Node, path: Path) -> None:
     assert quoratectl.run(["--endpoints", node.endpoint, "snapshot", "save", str(path)]) == 0
 
 
-def restored_as(node: Node, image: Path, *flags: str) -> Result:
-    """Create the data directory of a node that was never started."""
-    own = dict(zip(node.flags[::2], node.flags[1::2], strict=False))
-    names = ("--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls")
-    return utl("snapshot", "restore", image, *(word for name in names for word in (name, own[name])), *flags)
+@contextmanager
+def restored(image: Path, *flags: str, size: int = 1) -> Iterator[Cluster]:
+    """A new cluster of Quorate that was started from the image."""
+    with quorate_cluster(size, ready=False) as cluster:
+        for node in cluster.nodes:
+            utl_ok("snapshot", "restore", image, *restore_flags(node.flags), *flags)
+        cluster.start()
+        yield cluster
 
 
-@pytest.fixture(params=[servers.quorate(), *etcds()], ids=lambda product: f"{product.name}-{product.version[:6]}")
+@pytest.fixture(
+    scope="module", params=[servers.quorate(), *etcds()], ids=lambda product: f"{product.name}-{product.version[:6]}"
+)
 def product(request: pytest.FixtureRequest) -> servers.Product:
     return request.param
 
 
-def new_cluster(size: int = 1) -> Cluster:
-    return servers.cluster(servers.quorate(), size)
+class Saved(NamedTuple):
+    """A backup of a filled store, and that store's state."""
+
+    image: Path
+    revision: int
+    hashed: rpc.HashKVResponse
+    everything: rpc.RangeResponse
 
 
-def test_a_restored_cluster_has_the_same_keys_history_and_leases(product: servers.Product, tmp_path: Path) -> None:
-    image = tmp_path / "image.db"
+@pytest.fixture(scope="module")
+def saved(product: servers.Product, tmp_path_factory: pytest.TempPathFactory) -> Saved:
+    image = tmp_path_factory.mktemp("saved") / "image.db"
     with product_cluster(product) as old, Client(old.endpoints) as client:
         revision = fill(client)
-        hashed = client.call(methods.HASH_KV, rpc.HashKVRequest())
-        before = client.get_prefix("")
         save(old.nodes[0], image)
+        return Saved(image, revision, client.call(methods.HASH_KV, rpc.HashKVRequest()), client.get_prefix(""))
+
+
+def test_a_restored_cluster_has_the_same_keys_history_and_leases(saved: Saved) -> None:
+    image, revision, hashed, before = saved
     status = json.loads(utl("snapshot", "status", image, "-w", "json").stdout)
     assert (status["revision"], status["totalKey"]) == (revision, len(before.kvs))
     found = json.loads(utl("hashkv", image, "-w", "json").stdout)
     assert found == {"hash": hashed.hash, "hashRevision": revision, "compactRevision": hashed.compact_revision}
-    with new_cluster(3) as cluster:
-        for node in cluster.nodes:
-            made = restored_as(node, image)
-            assert made.exit_code == 0, made.output
-        cluster.start()
-        with Client(cluster.endpoints, timeout_s=20) as client:
-            after = client.get_prefix("", revision=revision)
-            assert [kv.SerializeToString() for kv in after.kvs] == [kv.SerializeToString() for kv in before.kvs]
-            assert client.get("k3", revision=revision - 2).kvs[0].value == b"v3"
-            assert client.time_to_live(77, keys=True).keys == [b"leased"]
-            assert len(client.call(methods.MEMBER_LIST, rpc.MemberListRequest()).members) == 3
-            again = client.call(methods.HASH_KV, rpc.HashKVRequest(revision=revision))
-            assert again.hash == hashed.hash
-            client.put("k1", "new")
+    with restored(image, size=3) as cluster, Client(cluster.endpoints, timeout_s=20) as client:
+        after = client.get_prefix("", revision=revision)
+        assert [kv.SerializeToString() for kv in after.kvs] == [kv.SerializeToString() for kv in before.kvs]
+        assert client.get("k3", revision=revision - 2).kvs[0].value == b"v3"
+        assert client.time_to_live(77, keys=True).keys == [b"leased"]
+        assert len(client.call(methods.MEMBER_LIST, rpc.MemberListRequest()).members) == 3
+        again = client.call(methods.HASH_KV, rpc.HashKVRequest(revision=revision))
+        assert again.hash == hashed.hash
+        client.put("k1", "new")
 
 
 def test_a_restore_keeps_users_roles_passwords_and_many_revisions(product: servers.Product, tmp_path: Path) -> None:
@@ -92,10 +103,7 @@ def test_a_restore_keeps_users_roles_passwords_and_many_revisions(product: serve
         client.call(methods.ROLE_GRANT_PERMISSION, rpc.AuthRoleGrantPermissionRequest(name="app", perm=permission))
         save(old.nodes[0], image)
     refused_when_altered(image, tmp_path / "altered")
-    with new_cluster() as cluster:
-        made = restored_as(cluster.nodes[0], image)
-        assert made.exit_code == 0, made.output
-        cluster.start()
+    with restored(image) as cluster:
         with Client(cluster.endpoints) as client:
             for number in (0, rounds // 2, rounds - 1):
                 then = client.get_prefix("k", revision=end - rounds + number)
@@ -128,19 +136,12 @@ def refused_when_altered(image: Path, directory: Path) -> None:
     assert utl("snapshot", "restore", other, "--data-dir", directory, "--skip-hash-check").exit_code == 0
 
 
-def test_a_bumped_revision_makes_watchers_read_again(product: servers.Product, tmp_path: Path) -> None:
-    image = tmp_path / "image.db"
-    with product_cluster(product) as old, Client(old.endpoints) as client:
-        revision = fill(client)
-        save(old.nodes[0], image)
-    with new_cluster() as cluster:
-        made = restored_as(cluster.nodes[0], image, "--bump-revision", "1000", "--mark-compacted")
-        assert made.exit_code == 0, made.output
-        cluster.start()
-        with Client(cluster.endpoints) as client:
-            assert client.get("last").header.revision > revision + 1000
-            assert client.get("k1").kvs[0].value == b"again"
-            with pytest.raises(CompactedError):
-                client.get("k1", revision=revision)
-            with client.watch("k1", start_revision=revision) as watch, pytest.raises(CompactedError):
-                next(iter(watch))
+def test_a_bumped_revision_makes_watchers_read_again(saved: Saved) -> None:
+    image, revision, *_ = saved
+    with restored(image, "--bump-revision", "1000", "--mark-compacted") as cluster, Client(cluster.endpoints) as client:
+        assert client.get("last").header.revision > revision + 1000
+        assert client.get("k1").kvs[0].value == b"again"
+        with pytest.raises(CompactedError):
+            client.get("k1", revision=revision)
+        with client.watch("k1", start_revision=revision) as watch, pytest.raises(CompactedError):
+            next(iter(watch))

@@ -13,9 +13,8 @@ import pytest
 
 from harness import seeds
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from harness.nodes.cluster import SERVICES, product_cluster, restart_service
-from harness.nodes.secure import client_flags, issue, secured_cluster
+from harness.nodes.cluster import SERVICES, product_cluster, quorate_cluster, restart_service
+from harness.nodes.secure import client_flags, issue, secured_cluster, serve_tls
 from harness.nodes.servers import Cluster
 from harness.tls.authority import Authority
 from quorate.client import Client, methods
@@ -35,25 +34,20 @@ pytestmark = pytest.mark.skipif(not ETCDS, reason="etcd is not installed")
 @contextmanager
 def empty_cluster() -> Iterator[Cluster]:
     """A Quorate node without a key."""
-    with product_cluster(servers.quorate()) as cluster, Client(cluster.endpoints) as client:
+    with quorate_cluster() as cluster, Client(cluster.endpoints) as client:
         client.delete("ready")
         yield cluster
 
 
 @pytest.fixture
-def source() -> Iterator[Cluster]:
-    """The newest etcd that is installed."""
-    with product_cluster(ETCDS[0]) as cluster:
+def source(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """The newest etcd that is installed, unless the test names one."""
+    with product_cluster(getattr(request, "param", ETCDS[0])) as cluster:
         yield cluster
 
 
-@pytest.mark.parametrize("etcd", ETCDS, ids=lambda product: f"etcd-{product.version}")
-def test_keys_leases_users_and_roles_arrive_from_any_version(etcd: servers.Product, tmp_path: Path) -> None:
-    with product_cluster(etcd) as source:
-        _compare_everything(source, tmp_path)
-
-
-def _compare_everything(source: Cluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("source", ETCDS, ids=lambda product: f"etcd-{product.version}", indirect=True)
+def test_keys_leases_users_and_roles_arrive_from_any_version(source: Cluster, tmp_path: Path) -> None:
     (tmp_path / "passwords").write_text("root:new root's\nbob\n")
     with empty_cluster() as cluster, Client(source.endpoints) as etcd, Client(cluster.endpoints) as client:
         fill(etcd)
@@ -280,10 +274,7 @@ def test_both_sides_may_require_certificates_and_a_login(source: Cluster, tmp_pa
         fill(etcd)
     issue(authority, member)
     member.stop()
-    member.flags = (*member.flags, *client_flags(authority, member))
-    member.flags = tuple(
-        flag.replace(f"http://{member.endpoint}", f"https://{member.endpoint}") for flag in member.flags
-    )
+    serve_tls(member, *client_flags(authority, member))
     member.start()
     cert, key, _ = authority.files("somebody", Subject("somebody"), Purpose.CLIENT)
     files = TlsFiles(str(authority.ca_file), cert, key)

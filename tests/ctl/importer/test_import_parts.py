@@ -10,8 +10,7 @@ from typing import cast
 import pytest
 
 from harness import seeds
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster
+from harness.nodes.cluster import quorate_cluster
 from harness.nodes.servers import Cluster
 from quorate.client import AsyncClient, OutcomeUnknownError, methods
 from quorate.client.methods import A, Method, Q
@@ -75,25 +74,21 @@ class Losing(AsyncClient):
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with product_cluster(servers.quorate()) as started:
+    with quorate_cluster() as started:
         yield started
 
 
-def test_a_lost_answer_neither_loses_nor_repeats_a_change(cluster: Cluster) -> None:
-    async def write() -> tuple[int, Mark | None]:
-        async with Losing(cluster.endpoints) as client:
-            destination = Destination(client)
-            await destination.read()
-            for number in range(40):
-                operation = put(b"counted", b"%d" % number)
-                await destination.write([operation], Mark("lost", 1, Phase.FOLLOWING, number + 1))
-            version = (await client.get(b"counted")).kvs[0].version
-            mark = await destination.read()
-            await destination.remove_mark()
-            assert await destination.read() is None
-            return version, mark
-
-    version, mark = asyncio.run(write())
+async def test_a_lost_answer_neither_loses_nor_repeats_a_change(cluster: Cluster) -> None:
+    async with Losing(cluster.endpoints) as client:
+        destination = Destination(client)
+        await destination.read()
+        for number in range(40):
+            operation = put(b"counted", b"%d" % number)
+            await destination.write([operation], Mark("lost", 1, Phase.FOLLOWING, number + 1))
+        version = (await client.get(b"counted")).kvs[0].version
+        mark = await destination.read()
+        await destination.remove_mark()
+        assert await destination.read() is None
     assert (40, 40) == (version, mark.revision if mark else 0)
 
 

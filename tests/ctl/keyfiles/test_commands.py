@@ -9,15 +9,15 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
 from harness.nodes.cluster import quorate_cluster
 from quorate.api.http.rest.routes import undo
 from quorate.client import FROM_KEY, Client
 from quorate.client.connection import Connection
 from quorate.client.errors import UNAVAILABLE, EtcdError
-from quorate.ctl import quoratectl, quorateutl
+from quorate.ctl import quoratectl
 from quorate.keyfiles import changes, outcome
+from tests.ctl.offline import utl
 
 
 @pytest.fixture(scope="module")
@@ -273,7 +273,7 @@ def test_a_backup_becomes_plain_tables(ctl, client, tmp_path):
     ctl("snapshot", "save", "backup.db")
 
     def export(backup):
-        return CliRunner().invoke(quorateutl.main, ["export", backup, "out.db"]).output
+        return utl("export", backup, "out.db").output
 
     Path("damaged.db").write_bytes(Path("backup.db").read_bytes().replace(b"two", b"twx"))
     assert "expected sha256" in export("damaged.db")

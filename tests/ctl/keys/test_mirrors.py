@@ -2,10 +2,8 @@
 
 import os
 import shutil
-import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -14,8 +12,10 @@ from harness.deadlines import wait_until
 from harness.fakes.dns import name_server
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster, quorate_cluster
+from harness.nodes.processes import running
 from harness.nodes.secure import secured_cluster
 from harness.nodes.servers import Cluster
+from harness.programs.etcd import product_or_skip
 from quorate.client import Client
 from quorate.ctl import quoratectl
 from quorate.node import srv
@@ -29,28 +29,8 @@ PROGRAMS = {
 
 @pytest.fixture(scope="module")
 def both() -> Iterator[dict[str, Cluster]]:
-    try:
-        etcd = servers.etcd()
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
-    with quorate_cluster() as own, product_cluster(etcd) as other:
+    with product_cluster(product_or_skip()) as other, quorate_cluster() as own:
         yield {"quorate": own, "etcd": other}
-
-
-@contextmanager
-def running(program: str, *arguments: str) -> Iterator[None]:
-    """A command that runs until the block ends."""
-    environment = os.environ | servers.quorate().environment | {"ETCDCTL_API": "3"}
-    command = [*PROGRAMS[program], *arguments]
-    with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            yield
-        finally:
-            process.terminate()
-            try:
-                process.wait(20)
-            finally:
-                process.kill()
 
 
 @pytest.mark.parametrize("program", list(PROGRAMS))
@@ -70,7 +50,8 @@ def test_a_mirror_follows_its_source(both: dict[str, Cluster], program: str, sou
         original.put(f"elsewhere/{program}/{source}", "x")
         flags = ["--prefix", prefix, "--dest-prefix", copied]
         ends = both[source].endpoints[0], both[target].endpoints[0]
-        with running(program, "--endpoints", ends[0], "make-mirror", *flags, ends[1]):
+        command = [*PROGRAMS[program], "--endpoints", ends[0], "make-mirror", *flags, ends[1]]
+        with running(command, env=os.environ | servers.quorate().environment | {"ETCDCTL_API": "3"}):
             wait_until(lambda: len(pairs(copy, copied)) == 20, "what was there is copied")
             original.put(f"{prefix}new", b"\x00\xff")
             original.delete(f"{prefix}3")
@@ -100,7 +81,6 @@ def test_endpoints_from_srv_records_are_verified_against_the_domain(
     with secured_cluster(tmp_path, 1) as secured:
         record = [f"0 0 {secured.cluster.nodes[0].client_port} localhost."]
         names = {f"_etcd-client-ssl._tcp.{domain}": record for domain in ("localhost", "example.com")}
-        flags = ["--cacert", str(secured.authority.ca_file), "--cert", secured.cert, "--key", secured.key]
         with name_server(names) as address:
             monkeypatch.setenv(srv.NAMESERVER_VARIABLE, address)
             for domain, insecure, is_answered in (
@@ -108,5 +88,5 @@ def test_endpoints_from_srv_records_are_verified_against_the_domain(
                 ("example.com", "false", False),
                 ("example.com", "true", True),
             ):
-                words = [*flags, "-d", domain, f"--insecure-discovery={insecure}", "--command-timeout=2s", "get", "a"]
-                assert (quoratectl.run(words) == 0) is is_answered, (domain, insecure)
+                words = ["-d", domain, f"--insecure-discovery={insecure}", "--command-timeout=2s", "get", "a"]
+                assert (quoratectl.run([*secured.file_flags, *words]) == 0) is is_answered, (domain, insecure)
