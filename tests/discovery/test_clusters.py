@@ -8,17 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from harness.callers.rpc import calling
 from harness.deadlines import wait_until
 from harness.fakes.dns import name_server
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, quorate_cluster
+from harness.nodes.calls import member_list
+from harness.nodes.cluster import product_cluster, quorate_cluster, single_node
 from harness.nodes.secure import secured_cluster
 from harness.nodes.servers import Cluster, Node
-from harness.programs.etcd import generation
+from harness.programs.etcd import generation, product_or_skip
 from quorate.client import Client
 from quorate.ctl import quoratectl
-from quorate.proto import rpc_pb2 as rpc
 
 
 def seek(node: Node, *flags: str) -> None:
@@ -28,19 +26,13 @@ def seek(node: Node, *flags: str) -> None:
     node.start()
 
 
-def listed(node: Node) -> list[rpc.Member]:
-    with calling(node.endpoint) as caller:
-        return list(caller.unary("Cluster/MemberList", rpc.MemberListRequest()).members)
-
-
 def members(node: Node) -> dict[str, list[str]]:
-    return {member.name: list(member.clientURLs) for member in listed(node)}
+    return {member.name: list(member.clientURLs) for member in member_list(node)}
 
 
 def together(cluster: Cluster) -> None:
     """Every member serves and knows all of them."""
-    for node in cluster.nodes:
-        node.wait_ready()
+    cluster.wait_ready()
     for node in cluster.nodes:
         expected = {each.name: [f"http://{each.endpoint}"] for each in cluster.nodes}
         wait_until(lambda node=node, expected=expected: members(node) == expected, "all know all")  # type: ignore[misc]
@@ -49,11 +41,7 @@ def together(cluster: Cluster) -> None:
 @contextmanager
 def service(name: str, *flags: str) -> Iterator[Node]:
     """A discovery service of one member."""
-    try:
-        product = servers.product(name)
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
-    with product_cluster(product, 1, *flags) as cluster:
+    with product_cluster(product_or_skip(name), 1, *flags) as cluster:
         yield cluster.nodes[0]
 
 
@@ -67,21 +55,20 @@ def test_three_members_find_each_other_in_dns(monkeypatch: pytest.MonkeyPatch) -
             together(cluster)
         first = cluster.nodes[0]
         dialled = {node.name: [f"http://localhost:{node.peer_port}"] for node in cluster.nodes}  # as DNS has them
-        assert {member.name: list(member.peerURLs) for member in listed(first)} == dialled
-        founded = {(member.ID, member.name) for member in listed(first)}
+        assert {member.name: list(member.peerURLs) for member in member_list(first)} == dialled
+        founded = {(member.ID, member.name) for member in member_list(first)}
         first.stop()
         first.start()  # with its data, and without a name server
         first.wait_ready()
-        assert all({(member.ID, member.name) for member in listed(node)} == founded for node in cluster.nodes)
+        assert all({(member.ID, member.name) for member in member_list(node)} == founded for node in cluster.nodes)
 
 
 def test_a_member_that_the_domain_does_not_name_founds_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    with quorate_cluster(ready=False) as cluster:
-        (node,) = cluster.nodes
+    with single_node(ready=False) as node:
         with name_server({"_etcd-server._tcp.example.com": ["0 0 1 localhost."]}) as address:
             monkeypatch.setenv("QUORATE_NAMESERVER", address)
             seek(node, "--discovery-srv", "example.com")
-            wait_until(lambda: node.process is not None and node.process.poll() == 1, "the member gives up")
+            assert 1 == node.wait_ended()
         assert f'cannot find local etcd member \\"{node.name}\\" in SRV records' in node.log_tail()
         assert not list(node.data_dir.glob("member/wal/*.wal"))
 
@@ -100,13 +87,11 @@ def test_two_members_find_each_other_by_a_token_and_a_third_is_refused(product: 
             assert sorted(kv.value.decode() for kv in found) == [
                 f"{node.name}=http://127.0.0.1:{node.peer_port}" for node in cluster.nodes
             ]
-            with calling(cluster.nodes[0].endpoint) as caller:
-                ids = {f"{one.ID:x}" for one in caller.unary("Cluster/MemberList", rpc.MemberListRequest()).members}
+            ids = {f"{one.ID:x}" for one in member_list(cluster.nodes[0])}
             assert {kv.key.decode().rpartition("/")[2] for kv in found} == ids
         cluster.nodes.append(late)
         seek(late, *flags)
-        assert late.process is not None
-        wait_until(lambda: late.process is not None and late.process.poll() == 1, "the third is refused")
+        assert 1 == late.wait_ended()
         assert "failed to join discovery cluster (discovery: cluster is full)" in late.log_tail()
 
 
@@ -114,15 +99,14 @@ def test_a_token_without_size_is_refused() -> None:
     with service("quorate") as registry, quorate_cluster(ready=False) as cluster:
         (node,) = cluster.nodes
         seek(node, "--discovery-token", "none", "--discovery-endpoints", registry.endpoint)
-        wait_until(lambda: node.process is not None and node.process.poll() == 1, "the member gives up")
+        assert 1 == node.wait_ended()
         assert "discovery: size key not found" in node.log_tail()
 
 
 def test_a_service_with_certificates_and_users_is_asked_as_the_flags_say(tmp_path: Path) -> None:
     with secured_cluster(tmp_path, 1) as registry, quorate_cluster(ready=False) as cluster:
         member = registry.cluster.nodes[0]
-        files = ["--cacert", str(registry.authority.ca_file), "--cert", registry.cert, "--key", registry.key]
-        ctl = ["--endpoints", f"https://{member.endpoint}", *files]
+        files, ctl = registry.file_flags, registry.etcdctl_flags
         for words in (["user", "add", "root:pw"], ["user", "add", "finder:pw"], ["role", "add", "finder"]):
             assert quoratectl.run([*ctl, *words]) == 0
         granted = ["role", "grant-permission", "finder", "readwrite", "/_etcd/registry/t3/", "--prefix"]

@@ -1,20 +1,28 @@
 """`quorate gateway start` between clients and clusters."""
 
-import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from harness.deadlines import wait_until
 from harness.fakes.dns import name_server
-from harness.nodes.cluster import quorate_cluster
-from harness.nodes.proxies import command, proxy
+from harness.nodes.cluster import quorate_cluster, single_node
+from harness.nodes.proxies import failed_start, proxy
+from harness.nodes.secure import serve_tls
+from harness.nodes.servers import Node
 from harness.tls.authority import Authority
 from quorate.client import Client
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proxy import endpoints
 from quorate.proxy.endpoints import BadEndpoint
 from quorate.testing.ports import HOST
+
+
+@pytest.fixture(scope="module")
+def node() -> Iterator[Node]:
+    with single_node() as started:
+        yield started
 
 
 def put_through(endpoint: str, key: str) -> bool:
@@ -27,7 +35,7 @@ def test_connections_go_only_to_members_that_answer(tmp_path: Path) -> None:
         endpoints = ",".join(cluster.endpoints)
         with proxy(tmp_path, "gateway", "start", "--endpoints", endpoints, "--retry-delay", "200ms") as gateway:
             assert put_through(gateway.endpoint, "a")
-            follower = next(node for node in cluster.nodes if node is not cluster.leader())
+            follower = cluster.follower()
             follower.stop()
             for number in range(4):
                 assert put_through(gateway.endpoint, f"b{number}")
@@ -37,20 +45,18 @@ def test_connections_go_only_to_members_that_answer(tmp_path: Path) -> None:
             assert put_through(gateway.endpoint, "c")
 
 
-def test_endpoints_come_from_srv_records(tmp_path: Path) -> None:
-    with quorate_cluster() as cluster:
-        port = cluster.nodes[0].client_port
-        records = {"_etcd-client-blue._tcp.example.com": [f"0 0 {port} localhost."]}
-        with (
-            name_server(records) as names,
-            proxy(
-                tmp_path,
-                *("gateway", "start", "--discovery-srv", "example.com", "--discovery-srv-name", "blue"),
-                "--insecure-discovery",
-                QUORATE_NAMESERVER=names,
-            ) as gateway,
-        ):
-            assert put_through(gateway.endpoint, "a")
+def test_endpoints_come_from_srv_records(node: Node, tmp_path: Path) -> None:
+    records = {"_etcd-client-blue._tcp.example.com": [f"0 0 {node.client_port} localhost."]}
+    with (
+        name_server(records) as names,
+        proxy(
+            tmp_path,
+            *("gateway", "start", "--discovery-srv", "example.com", "--discovery-srv-name", "blue"),
+            "--insecure-discovery",
+            QUORATE_NAMESERVER=names,
+        ) as gateway,
+    ):
+        assert put_through(gateway.endpoint, "a")
 
 
 def test_discovered_endpoints_need_a_certificate_of_the_domain(tmp_path: Path) -> None:
@@ -60,9 +66,7 @@ def test_discovered_endpoints_need_a_certificate_of_the_domain(tmp_path: Path) -
         for cluster, authority in ((trusted, good), (stranger, other)):
             cert, key, _ = authority.files(f"{authority.name}-server", subject, Purpose.SERVER)
             node = cluster.nodes[0]
-            plain, encrypted = f"http://{node.endpoint}", f"https://{node.endpoint}"
-            node.flags = tuple(flag.replace(plain, encrypted) for flag in node.flags)
-            node.flags += ("--cert-file", cert, "--key-file", key)
+            serve_tls(node, "--cert-file", cert, "--key-file", key)
             node.context = authority.dialler()
             node.start()
         for cluster in (trusted, stranger):
@@ -85,11 +89,10 @@ def test_discovered_endpoints_need_a_certificate_of_the_domain(tmp_path: Path) -
             assert f"https://localhost:{ports[1]}" not in ready
 
 
-def test_large_values_are_forwarded_unchanged(tmp_path: Path) -> None:
+def test_large_values_are_forwarded_unchanged(node: Node, tmp_path: Path) -> None:
     value = bytes(range(256)) * 4096
     with (
-        quorate_cluster() as cluster,
-        proxy(tmp_path, "gateway", "start", f"--endpoints={cluster.endpoints[0]}") as gateway,
+        proxy(tmp_path, "gateway", "start", f"--endpoints={node.endpoint}") as gateway,
         Client([gateway.endpoint]) as client,
     ):
         client.put("large", value)
@@ -106,30 +109,23 @@ def test_endpoints_without_a_port_are_refused() -> None:
 
 
 def test_a_gateway_to_itself_is_refused() -> None:
-    words, environment = command("gateway", "start", "--endpoints", "127.0.0.1:7", "--listen-addr", "localhost:7")
-    ended = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=60, check=False)
-    assert (ended.returncode, ended.stderr) == (1, "endpoint and listen address are the same: 127.0.0.1:7\n")
+    printed = failed_start("gateway", "start", "--endpoints", "127.0.0.1:7", "--listen-addr", "localhost:7")
+    assert printed == "endpoint and listen address are the same: 127.0.0.1:7\n"
 
 
-def test_a_gateway_ends_at_sigterm_with_connections_open(tmp_path: Path) -> None:
+def test_a_gateway_ends_at_sigterm_with_connections_open(node: Node, tmp_path: Path) -> None:
     with (
-        quorate_cluster() as cluster,
-        proxy(tmp_path, "gateway", "start", "--endpoints", cluster.endpoints[0]) as gateway,
+        proxy(tmp_path, "gateway", "start", "--endpoints", node.endpoint) as gateway,
         Client([gateway.endpoint]) as client,
     ):
         client.put("a", "1")
         gateway.process.terminate()
         wait_until(lambda: gateway.process.poll() is not None, "the gateway ends")
         assert gateway.process.returncode == 0
-        cluster.nodes[0].wait_ready()
+        node.wait_ready()
 
 
-def test_the_address_in_use_is_named(tmp_path: Path) -> None:
-    with quorate_cluster(ready=False) as cluster:
-        taken = cluster.nodes[0].endpoint
-        cluster.start()
-        words, environment = command("gateway", "start", "--endpoints", "127.0.0.1:7", "--listen-addr", taken)
-        ended = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=60, check=False)
-    assert ended.returncode == 1
-    assert "address already in use" in ended.stderr
-    assert HOST in ended.stderr
+def test_the_address_in_use_is_named(node: Node) -> None:
+    printed = failed_start("gateway", "start", "--endpoints", "127.0.0.1:7", "--listen-addr", node.endpoint)
+    assert "address already in use" in printed
+    assert HOST in printed

@@ -4,22 +4,20 @@ import asyncio
 import shlex
 import shutil
 import socket
-import subprocess
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
-from harness.nodes.proxies import command
+from harness.nodes.proxies import failed_start
 from harness.tls.authority import Authority
 from quorate.client.endpoints import ChannelOptions
 from quorate.client.methods import RANGE
 from quorate.client.tls import RenewedContext, TlsFiles
-from quorate.ctl import quorateutl
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proxy.grpc.upstream import NamelessFiles, Upstream, check_nameless
 from quorate.testing.ports import free_port
 from quorate.wire.errors import CallFailed
+from tests.ctl.offline import utl_ok
 
 NAMELESS = Subject("", names=(("O", "proxy"),))
 LAYOUTS = {
@@ -46,16 +44,13 @@ def test_a_common_name_is_found_in_every_layout_of_the_file(tmp_path: Path, subj
 
 def test_the_proxy_refuses_a_named_certificate_and_its_advice_gives_a_good_one(tmp_path: Path) -> None:
     certs = tmp_path / "certs"
-    made = CliRunner().invoke(quorateutl.main, ["cert", "cluster", str(certs), "--member=m=127.0.0.1", "--client=root"])
-    assert made.exit_code == 0, made.output
+    utl_ok("cert", "cluster", certs, "--member=m=127.0.0.1", "--client=root")
     addresses = ("--listen-addr", f"127.0.0.1:{free_port()}", "--endpoints", f"https://127.0.0.1:{free_port()}")
     files = ("--cert", f"{certs}/root.pem", "--key", f"{certs}/root-key.pem")
-    words, environment = command("grpc-proxy", "start", *addresses, *files)
-    ended = subprocess.run(words, env=environment, capture_output=True, text=True, timeout=45, check=False)
-    assert ended.returncode == 1
-    assert ended.stderr.startswith(f"cert has non empty Common Name (root): {certs}/root.pem")
-    advice = shlex.split(ended.stderr.split("`")[1].replace("DIRECTORY", str(certs)))
-    assert CliRunner().invoke(quorateutl.main, advice[1:]).exit_code == 0
+    printed = failed_start("grpc-proxy", "start", *addresses, *files)
+    assert printed.startswith(f"cert has non empty Common Name (root): {certs}/root.pem")
+    advice = shlex.split(printed.split("`")[1].replace("DIRECTORY", str(certs)))
+    utl_ok(*advice[1:])
     check_nameless(TlsFiles(None, f"{certs}/proxy.pem", f"{certs}/proxy-key.pem"))
 
 

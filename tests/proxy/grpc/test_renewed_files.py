@@ -12,6 +12,7 @@ import pytest
 from harness.deadlines import wait_until
 from harness.nodes.cluster import quorate_cluster
 from harness.nodes.proxies import proxy
+from harness.nodes.secure import serve_tls
 from harness.tls.authority import Authority
 from quorate.client import Client, EtcdError, TlsFiles
 from quorate.node.tls.certificates import Purpose, Subject
@@ -42,8 +43,8 @@ def test_renewed_files_are_used_without_a_restart(tmp_path, renewed):
     with ExitStack() as stack:
         (node,) = stack.enter_context(quorate_cluster(1, ready=False)).nodes
         url = f"https://{node.endpoint}"
-        node.flags += (f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={ours.ca_file}")
-        node.flags += ("--client-cert-auth", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+        serve_tls(node, f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={ours.ca_file}")
+        node.flags += ("--client-cert-auth",)
         node.start()
         stack.enter_context(Client(url, tls=TlsFiles(*good), timeout_s=60)).put("k", "watched")
 

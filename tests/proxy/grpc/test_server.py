@@ -4,9 +4,6 @@ import asyncio
 import json
 import socket
 import ssl
-import subprocess
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,11 +11,11 @@ import grpc
 import pytest
 from click.testing import CliRunner
 
-from harness.callers.rpc import Caller, calling, refusal
+from harness.callers.rpc import Caller, calling
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster, quorate_cluster
-from harness.nodes.proxies import Proxy, command, proxy
+from harness.nodes.calls import member_list, refused
+from harness.nodes.cluster import page, quorate_cluster
+from harness.nodes.proxies import Proxy, failed_start, proxy
 from harness.nodes.secure import secured_cluster
 from harness.nodes.servers import Cluster
 from harness.tls.authority import Authority
@@ -29,18 +26,7 @@ from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2, v3lock_pb2
 from quorate.proxy.commands import cli
 from quorate.testing.ports import free_port
-
-NAMESPACE = "team/"
-
-
-@pytest.fixture(scope="module", params=["quorate", "etcd"])
-def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    try:
-        product = servers.product(request.param)
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
-    with product_cluster(product) as cluster:
-        yield cluster
+from tests.proxy.grpc.conftest import NAMESPACE
 
 
 @pytest.fixture(scope="module")
@@ -52,14 +38,6 @@ def plain(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 @pytest.fixture(scope="module")
-def spaced(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
-    """A proxy with a namespace."""
-    words = ["--endpoints", cluster.endpoints[0], "--namespace", NAMESPACE]
-    with proxy(tmp_path_factory.mktemp("spaced"), "grpc-proxy", "start", *words) as started:
-        yield started
-
-
-@pytest.fixture(scope="module")
 def auto_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
     """A proxy with a certificate of its own making, and without a cluster."""
     words = ["--auto-tls", "--endpoints", f"127.0.0.1:{free_port()}"]
@@ -67,37 +45,25 @@ def auto_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
         yield started
 
 
-def page(endpoint: str, path: str) -> tuple[int, str]:
-    try:
-        with urllib.request.urlopen(f"http://{endpoint}{path}", timeout=20) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as error:
-        return error.code, error.read().decode()
-
-
-def test_calls_leases_and_watches_pass_unchanged(plain: Proxy) -> None:
-    async def use() -> list[bytes]:
-        async with AsyncClient([plain.endpoint], timeout_s=20.0) as client, await client.lease(20) as lease:
-            seen = []
-            async with client.watch_prefix("w/", start_revision=1) as watch:
-                await client.put("w/1", "a", lease=lease.lease_id)
-                await client.put("w/2", "b")
-                async for response in watch:
-                    seen += [event.kv.key for event in response.events]
-                    if len(seen) == 2:
-                        break
-            assert (await client.time_to_live(lease.lease_id, keys=True)).keys == [b"w/1"]
-            assert (await client.renew(lease.lease_id)).TTL == 20
-            return seen
-
-    assert asyncio.run(use()) == [b"w/1", b"w/2"]
+async def test_calls_leases_and_watches_pass_unchanged(plain: Proxy) -> None:
+    async with AsyncClient([plain.endpoint], timeout_s=20.0) as client, await client.lease(20) as lease:
+        seen = []
+        async with client.watch_prefix("w/", start_revision=1) as watch:
+            await client.put("w/1", "a", lease=lease.lease_id)
+            await client.put("w/2", "b")
+            async for response in watch:
+                seen += [event.kv.key for event in response.events]
+                if len(seen) == 2:
+                    break
+        assert (await client.time_to_live(lease.lease_id, keys=True)).keys == [b"w/1"]
+        assert (await client.renew(lease.lease_id)).TTL == 20
+        assert seen == [b"w/1", b"w/2"]
 
 
 def test_refusals_arrive_with_code_and_text(plain: Proxy) -> None:
     with calling(plain.endpoint) as caller:
-        with pytest.raises(grpc.RpcError) as refused:
-            caller.unary("KV/Put", rpc.PutRequest())
-        assert refusal(refused.value) == ("INVALID_ARGUMENT", "etcdserver: key is not provided")
+        found = refused(caller.unary, "KV/Put", rpc.PutRequest())
+        assert found == ("INVALID_ARGUMENT", "etcdserver: key is not provided")
 
 
 def test_a_snapshot_passes_whole(plain: Proxy, cluster: Cluster) -> None:
@@ -174,15 +140,15 @@ def _lead_and_resign(inside: Caller, outside: Client, lease: int) -> None:
 def test_health_and_figures_are_pages_of_the_same_port(plain: Proxy) -> None:
     with Client([plain.endpoint], timeout_s=20.0) as client:
         client.get("a")
-    assert page(plain.endpoint, "/health") == (200, '{"health":"true","reason":""}')
-    assert page(plain.endpoint, "/proxy/health") == (200, '{"health":"true","reason":""}')
-    status, own = page(plain.endpoint, "/proxy/metrics")
+    assert page(plain, "/health") == (200, '{"health":"true","reason":""}')
+    assert page(plain, "/proxy/health") == (200, '{"health":"true","reason":""}')
+    status, own = page(plain, "/proxy/metrics")
     assert status == 200
     assert 'grpc_server_handled_total{grpc_code="OK"' in own
-    status, theirs = page(plain.endpoint, "/metrics")
+    status, theirs = page(plain, "/metrics")
     assert status == 200
     assert "etcd_server_has_leader" in theirs
-    assert page(plain.endpoint, "/nothing")[0] == 404
+    assert page(plain, "/nothing")[0] == 404
 
 
 def test_an_offer_to_upgrade_to_http2_is_ignored(plain: Proxy) -> None:
@@ -197,8 +163,7 @@ def test_an_offer_to_upgrade_to_http2_is_ignored(plain: Proxy) -> None:
 
 def test_the_member_list_contains_only_the_proxy(plain: Proxy) -> None:
     with calling(plain.endpoint) as caller:
-        members = caller.unary("Cluster/MemberList", rpc.MemberListRequest()).members
-    assert [list(member.clientURLs) for member in members] == [["127.0.0.1:23790"]]
+        assert [list(member.clientURLs) for member in member_list(caller)] == [["127.0.0.1:23790"]]
 
 
 def test_registered_proxies_are_listed_until_their_ttl_ends(cluster: Cluster, tmp_path: Path) -> None:
@@ -208,8 +173,7 @@ def test_registered_proxies_are_listed_until_their_ttl_ends(cluster: Cluster, tm
 
     def listed(endpoint: str) -> list[str]:
         with calling(endpoint) as caller:
-            members = caller.unary("Cluster/MemberList", rpc.MemberListRequest()).members
-        return sorted(url for member in members for url in member.clientURLs)
+            return sorted(url for member in member_list(caller) for url in member.clientURLs)
 
     with Client(cluster.endpoints) as client, proxy(tmp_path, *words("one:1")) as first:
         with proxy(tmp_path, *words("two:2")):
@@ -228,7 +192,7 @@ def test_no_call_fails_when_a_member_is_lost(tmp_path: Path) -> None:
             Client([started.endpoint], timeout_s=20.0) as client,
         ):
             client.put("a", "0")
-            follower = next(node for node in cluster.nodes if node is not cluster.leader())
+            follower = cluster.follower()
             follower.stop()
             for number in range(12):
                 client.put("a", str(number))
@@ -238,12 +202,11 @@ def test_no_call_fails_when_a_member_is_lost(tmp_path: Path) -> None:
 def test_without_members_calls_fail_and_health_is_false(tmp_path: Path) -> None:
     nobody = f"127.0.0.1:{free_port()}"
     with proxy(tmp_path, "grpc-proxy", "start", "--endpoints", nobody) as started, calling(started.endpoint) as caller:
-        with pytest.raises(grpc.RpcError) as refused:
-            caller.unary("KV/Range", rpc.RangeRequest(key=b"a"))
-        assert refusal(refused.value) == ("UNAVAILABLE", "etcdclient: no available endpoints")
-        status, body = page(started.endpoint, "/health")
+        found = refused(caller.unary, "KV/Range", rpc.RangeRequest(key=b"a"))
+        assert found == ("UNAVAILABLE", "etcdclient: no available endpoints")
+        status, body = page(started, "/health")
         assert (status, json.loads(body)["health"]) == (503, "false")
-        assert page(started.endpoint, "/metrics")[0] == 503
+        assert page(started, "/metrics")[0] == 503
 
 
 def test_certificates_on_both_sides(tmp_path: Path) -> None:
@@ -284,7 +247,7 @@ def test_tls_clients_agree_on_a_protocol(auto_tls: Proxy, offered: list[str], ch
         assert chosen == secured.selected_alpn_protocol()
 
 
-def refused(*words: str) -> str:
+def refusal_of_flags(*words: str) -> str:
     ended = CliRunner().invoke(cli, ["grpc-proxy", "start", *words])
     assert ended.exit_code == 1, ended.output
     return ended.stderr
@@ -317,15 +280,12 @@ def refused(*words: str) -> str:
     ],
 )
 def test_contradictory_flags_are_refused(words: list[str], sentence: str) -> None:
-    assert refused(*words) == sentence
+    assert refusal_of_flags(*words) == sentence
 
 
 def test_a_missing_certificate_is_named(tmp_path: Path) -> None:
-    words, environment = command("grpc-proxy", "start", "--cert-file", "/none", "--key-file", "/none")
-    ended = subprocess.run(
-        words, env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False
-    )
-    assert (ended.returncode, ended.stderr) == (1, "open /none: no such file or directory\n")
+    printed = failed_start("grpc-proxy", "start", "--cert-file", "/none", "--key-file", "/none", directory=tmp_path)
+    assert printed == "open /none: no such file or directory\n"
 
 
 def test_an_invalid_ca_file_is_named(tmp_path: Path) -> None:
@@ -334,18 +294,14 @@ def test_an_invalid_ca_file_is_named(tmp_path: Path) -> None:
         ("none.pem", "no such file or directory"),
         ("ca.pem", "no certificate of an authority in pem"),
     ):
-        words, environment = command("grpc-proxy", "start", "--listen-addr", "127.0.0.1:0", "--cacert", name)
-        ended = subprocess.run(
-            words, env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False
-        )
-        assert (ended.returncode, ended.stderr) == (1, f"open {name}: {reason}\n")
+        words = ("grpc-proxy", "start", "--listen-addr", "127.0.0.1:0", "--cacert", name)
+        assert failed_start(*words, directory=tmp_path) == f"open {name}: {reason}\n"
 
 
 def test_profiles_are_served_when_asked_for(cluster: Cluster, tmp_path: Path) -> None:
     endpoints = ",".join(cluster.endpoints)
     wanted = ("--enable-pprof", "--self-signed-cert-validity=3")
-    with (
-        proxy(tmp_path, "grpc-proxy", "start", "--endpoints", endpoints, *wanted) as running,
-        urllib.request.urlopen(f"http://{running.endpoint}/debug/pprof/", timeout=20) as page,
-    ):
-        assert b"profile" in page.read()
+    with proxy(tmp_path, "grpc-proxy", "start", "--endpoints", endpoints, *wanted) as started:
+        status, text = page(started, "/debug/pprof/")
+    assert status == 200
+    assert "profile" in text

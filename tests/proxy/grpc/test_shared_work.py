@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import queue
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,69 +13,37 @@ from typing import Any
 import grpc
 import pytest
 
-from harness.callers.rpc import Caller, calling
+from harness.callers.rpc import calling
 from harness.deadlines import wait_until
-from harness.nodes import servers
-from harness.nodes.cluster import product_cluster
+from harness.nodes.calls import WatchStream
+from harness.nodes.cluster import page, quorate_cluster
 from harness.nodes.proxies import Proxy, proxy
 from harness.nodes.servers import Cluster
 from quorate.client import Client
 from quorate.proto import rpc_pb2 as rpc
+from tests.proxy.grpc.conftest import NAMESPACE
 
-NAMESPACE = "team/"
 UNTIL_S = 20.0
-
-
-@pytest.fixture(scope="module", params=["quorate", "etcd"])
-def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    try:
-        product = servers.product(request.param)
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
-    with product_cluster(product) as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="module")
-def spaced(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
-    """A proxy with a namespace."""
-    words = ["--endpoints", cluster.endpoints[0], "--namespace", NAMESPACE]
-    with proxy(tmp_path_factory.mktemp("spaced"), "grpc-proxy", "start", *words) as started:
-        yield started
 
 
 def figure(started: Proxy, name: str) -> float:
     """One of the proxy's own metrics."""
-    with urllib.request.urlopen(f"http://{started.endpoint}/proxy/metrics", timeout=UNTIL_S) as answer:
-        lines = answer.read().decode().splitlines()
+    lines = page(started, "/proxy/metrics")[1].splitlines()
     return next(float(line.split()[1]) for line in lines if line.startswith(f"etcd_grpc_proxy_{name} "))
 
 
-class Watching:
+class Watching(WatchStream):
     """One Watch stream of a client."""
-
-    def __init__(self, caller: Caller) -> None:
-        self._requests: queue.SimpleQueue[rpc.WatchRequest | None] = queue.SimpleQueue()
-        self._answers = caller.stream("Watch/Watch", iter(self._requests.get, None), 3 * UNTIL_S)
-
-    def create(self, **options: Any) -> rpc.WatchResponse:
-        """The answer to a request for a watcher."""
-        self._requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(**options)))
-        return self.next()
 
     def cancel(self, watch_id: int) -> rpc.WatchResponse:
         """The answer to the end of a watcher."""
-        self._requests.put(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=watch_id)))
+        self.send_cancel(watch_id)
         return self.next()
 
     def progress(self) -> rpc.WatchResponse:
         """The revision that all watchers have reached."""
-        self._requests.put(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
+        self.request_progress()
         return self.next()
-
-    def next(self) -> rpc.WatchResponse:
-        answer: rpc.WatchResponse = next(self._answers)
-        return answer
 
     def revisions(self, count: int) -> list[tuple[int, int]]:
         """Watch id and revision of the next events."""
@@ -86,19 +53,11 @@ class Watching:
             seen += [(answer.watch_id, event.kv.mod_revision) for event in answer.events]
         return seen
 
-    def end(self) -> None:
-        self._answers.cancel()
-        self._requests.put(None)
-
 
 @contextmanager
 def watching(endpoint: str) -> Iterator[Watching]:
-    with calling(endpoint) as caller:
-        stream = Watching(caller)
-        try:
-            yield stream
-        finally:
-            stream.end()
+    with calling(endpoint) as caller, Watching(caller) as stream:
+        yield stream
 
 
 def test_equal_watchers_of_many_clients_need_one_at_the_member(spaced: Proxy) -> None:
@@ -194,7 +153,7 @@ def test_the_json_gateway_answers_on_the_same_port(spaced: Proxy, cluster: Clust
 
 
 def test_the_loss_of_the_member_ends_merged_watches_so_that_clients_resume(tmp_path: Path) -> None:
-    with product_cluster(servers.quorate()) as cluster:
+    with quorate_cluster() as cluster:
         words = ("grpc-proxy", "start", "--endpoints", cluster.endpoints[0])
         with proxy(tmp_path, *words) as started, watching(started.endpoint) as one, watching(started.endpoint) as other:
             for stream in (one, other):
