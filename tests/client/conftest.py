@@ -8,6 +8,7 @@ import pytest
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster
+from harness.programs.etcd import product_or_skip
 from quorate.client import Client
 
 # QUORATE_CLIENT_SERVERS adds servers: paths of etcd binaries or checkouts of Quorate, separated by commas.
@@ -16,10 +17,7 @@ PRODUCTS = ("etcd", "quorate", *filter(None, os.environ.get("QUORATE_CLIENT_SERV
 
 @pytest.fixture(scope="module", params=PRODUCTS)
 def product(request: pytest.FixtureRequest) -> servers.Product:
-    try:
-        return servers.product(request.param)
-    except servers.NotInstalledError as missing:
-        pytest.skip(str(missing))
+    return product_or_skip(request.param)
 
 
 @pytest.fixture(scope="module")

@@ -5,20 +5,18 @@ from collections.abc import Iterator
 import pytest
 
 from harness.nodes import servers
+from harness.nodes.calls import enable_auth
 from harness.nodes.cluster import product_cluster
 from harness.nodes.servers import Cluster
 from quorate.client import Client, EtcdError, errors, methods
 from quorate.proto import rpc_pb2 as rpc
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def guarded(product: servers.Product) -> Iterator[Cluster]:
     """A member with auth on and the user root, password secret."""
     with product_cluster(product) as cluster:
-        with Client(cluster.endpoints) as client:
-            client.call(methods.USER_ADD, rpc.AuthUserAddRequest(name="root", password="secret"))
-            client.call(methods.USER_GRANT_ROLE, rpc.AuthUserGrantRoleRequest(user="root", role="root"))
-            client.call(methods.AUTH_ENABLE, rpc.AuthEnableRequest())
+        enable_auth(cluster.nodes[0], "secret")
         yield cluster
 
 

@@ -97,13 +97,11 @@ def test_a_write_that_was_never_sent_has_a_known_outcome() -> None:
         assert not isinstance(failed.value, OutcomeUnknownError)
 
 
-def test_only_an_unanswered_write_has_an_unknown_outcome(
-    product: servers.Product, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_only_an_unanswered_write_has_an_unknown_outcome(node: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "FRESH_S", 60.0)  # as if the server had answered just before it froze
-    with product_cluster(product) as cluster, Client(cluster.endpoints, timeout_s=20) as client:
+    with Client(node.endpoints, timeout_s=20) as client:
         client.put("a", "1")
-        with paused(cluster.nodes[0]):
+        with paused(node.nodes[0]):
             with pytest.raises(OutcomeUnknownError):
                 client.call(methods.PUT, rpc.PutRequest(key=b"a", value=b"2"), timeout_s=0.3)
             with pytest.raises(EtcdError) as late:

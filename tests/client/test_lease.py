@@ -56,35 +56,26 @@ def test_a_lease_without_answers_is_lost_after_its_ttl_and_not_before() -> None:
     asyncio.run(lose())
 
 
-def test_work_that_needs_the_lease_is_cancelled_when_it_is_lost() -> None:
-    async def run() -> str:
-        lease = AsyncLease(cast(Connection, Renewing(0)), 7, 1)
-        ended = asyncio.Event()
+async def test_work_that_needs_the_lease_is_cancelled_when_it_is_lost() -> None:
+    lease = AsyncLease(cast(Connection, Renewing(0)), 7, 1)
+    ended = asyncio.Event()
 
-        async def work() -> None:
-            try:
-                await asyncio.get_running_loop().create_future()
-            finally:
-                ended.set()
-
+    async def work() -> None:
         try:
-            await lease.run(work())
-        except LeaseExpiredError as lost:
-            assert ended.is_set()
-            return lost.text
-        return "ran to its end"
+            await asyncio.get_running_loop().create_future()
+        finally:
+            ended.set()
 
-    assert asyncio.run(run()) == "etcdserver: requested lease not found"
+    with pytest.raises(LeaseExpiredError) as lost:
+        await lease.run(work())
+    assert ended.is_set()
+    assert lost.value.text == "etcdserver: requested lease not found"
 
 
-def test_work_that_ends_in_time_gives_its_result() -> None:
-    async def run() -> int:
-        lease = AsyncLease(cast(Connection, Renewing(60)), 7, 60)
-        result = await lease.run(asyncio.sleep(0, 5))
-        await lease.close()
-        return result
-
-    assert asyncio.run(run()) == 5
+async def test_work_that_ends_in_time_gives_its_result() -> None:
+    lease = AsyncLease(cast(Connection, Renewing(60)), 7, 60)
+    assert await lease.run(asyncio.sleep(0, 5)) == 5
+    await lease.close()
 
 
 class Granting:

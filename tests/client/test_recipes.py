@@ -35,27 +35,23 @@ def test_a_lease_revoked_by_another_client_is_lost(client: Client) -> None:
             lease.check()
 
 
-def test_a_lock_has_one_holder_at_a_time_in_order_of_the_requests(node: Cluster) -> None:
-    async def contend() -> tuple[list[int], list[Hold]]:
-        entered: list[int] = []
-        holds: list[Hold] = []
-        inside = 0
+async def test_a_lock_has_one_holder_at_a_time_in_order_of_the_requests(node: Cluster) -> None:
+    entered: list[int] = []
+    holds: list[Hold] = []
+    inside = 0
 
-        async def hold(number: int, client: AsyncClient) -> None:
-            nonlocal inside
-            async with client.lock("busy", ttl_s=WAIT_S) as hold:
-                inside += 1
-                assert inside == 1
-                entered.append(number)
-                holds.append(hold)
-                await client.put("busy-work", str(number))
-                inside -= 1
+    async def hold(number: int, client: AsyncClient) -> None:
+        nonlocal inside
+        async with client.lock("busy", ttl_s=WAIT_S) as hold:
+            inside += 1
+            assert inside == 1
+            entered.append(number)
+            holds.append(hold)
+            await client.put("busy-work", str(number))
+            inside -= 1
 
-        async with AsyncClient(node.endpoints) as client:
-            await asyncio.gather(*(hold(number, client) for number in range(5)))
-        return entered, holds
-
-    entered, holds = asyncio.run(contend())
+    async with AsyncClient(node.endpoints) as client:
+        await asyncio.gather(*(hold(number, client) for number in range(5)))
     assert sorted(entered) == list(range(5))
     revisions = [hold.create_revision for hold in holds]
     assert revisions == sorted(revisions)
@@ -71,46 +67,40 @@ def test_a_writer_that_lost_its_lock_is_fenced_off(client: Client) -> None:
     assert client.get("fenced").kvs[0].value == b"new"
 
 
-def test_the_library_waits_for_a_lock_held_through_the_servers_lock_api(node: Cluster) -> None:
-    async def wait_for_server() -> None:
-        async with AsyncClient(node.endpoints) as client:
-            lease_id = (await client.grant(WAIT_S)).ID
-            with calling(node.endpoints[0]) as caller:
-                theirs = caller.unary("Lock/Lock", v3lock_pb2.LockRequest(name=b"shared", lease=lease_id))
-            async with await client.lease(WAIT_S) as lease:
-                waiting = asyncio.create_task(client.lock_on("shared", lease).acquire())
-                async with asyncio.timeout(WAIT_S):
-                    while (await client.get_prefix("shared/", count_only=True)).count < 2:
-                        pass
-                assert not waiting.done()
-                await client.delete(theirs.key)
-                async with asyncio.timeout(WAIT_S):
-                    hold = await waiting
-                assert hold.key == f"shared/{lease.lease_id:x}".encode()
-
-    asyncio.run(wait_for_server())
-
-
-def test_a_waiter_that_times_out_or_loses_its_lease_leaves_no_key(node: Cluster) -> None:
-    async def give_up() -> None:
-        async with (
-            AsyncClient(node.endpoints) as client,
-            client.lock("left", ttl_s=WAIT_S),
-            await client.lease(WAIT_S) as lease,
-        ):
-            with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0.3):
-                    await client.lock_on("left", lease).acquire()
-            assert (await client.get_prefix("left/", count_only=True)).count == 1
-            waiting = asyncio.create_task(client.lock_on("left", lease).acquire())
+async def test_the_library_waits_for_a_lock_held_through_the_servers_lock_api(node: Cluster) -> None:
+    async with AsyncClient(node.endpoints) as client:
+        lease_id = (await client.grant(WAIT_S)).ID
+        with calling(node.endpoints[0]) as caller:
+            theirs = caller.unary("Lock/Lock", v3lock_pb2.LockRequest(name=b"shared", lease=lease_id))
+        async with await client.lease(WAIT_S) as lease:
+            waiting = asyncio.create_task(client.lock_on("shared", lease).acquire())
             async with asyncio.timeout(WAIT_S):
-                while (await client.get_prefix("left/", count_only=True)).count < 2:
+                while (await client.get_prefix("shared/", count_only=True)).count < 2:
                     pass
-            await lease.revoke()
-            with pytest.raises(LeaseExpiredError):
-                await waiting
+            assert not waiting.done()
+            await client.delete(theirs.key)
+            async with asyncio.timeout(WAIT_S):
+                hold = await waiting
+            assert hold.key == f"shared/{lease.lease_id:x}".encode()
 
-    asyncio.run(give_up())
+
+async def test_a_waiter_that_times_out_or_loses_its_lease_leaves_no_key(node: Cluster) -> None:
+    async with (
+        AsyncClient(node.endpoints) as client,
+        client.lock("left", ttl_s=WAIT_S),
+        await client.lease(WAIT_S) as lease,
+    ):
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0.3):
+                await client.lock_on("left", lease).acquire()
+        assert (await client.get_prefix("left/", count_only=True)).count == 1
+        waiting = asyncio.create_task(client.lock_on("left", lease).acquire())
+        async with asyncio.timeout(WAIT_S):
+            while (await client.get_prefix("left/", count_only=True)).count < 2:
+                pass
+        await lease.revoke()
+        with pytest.raises(LeaseExpiredError):
+            await waiting
 
 
 def test_the_oldest_candidate_leads_and_observers_are_notified(client: Client) -> None:
@@ -128,18 +118,15 @@ def test_the_oldest_candidate_leads_and_observers_are_notified(client: Client) -
             election.proclaim("nobody")
 
 
-def test_a_lease_works_as_a_context_an_awaitable_or_in_a_task(node: Cluster) -> None:
-    async def grant() -> None:
-        async with AsyncClient(node.endpoints, timeout_s=20) as client:
-            async with client.lease(WAIT_S) as entered:
-                entered.check()
-            awaited, made = await client.lease(WAIT_S), await asyncio.create_task(client.lease(WAIT_S))
-            async with awaited, made:
-                assert awaited.lease_id != made.lease_id
-            for lease in (entered, awaited, made):
-                assert (await client.time_to_live(lease)).TTL == -1
-
-    asyncio.run(grant())
+async def test_a_lease_works_as_a_context_an_awaitable_or_in_a_task(node: Cluster) -> None:
+    async with AsyncClient(node.endpoints, timeout_s=20) as client:
+        async with client.lease(WAIT_S) as entered:
+            entered.check()
+        awaited, made = await client.lease(WAIT_S), await asyncio.create_task(client.lease(WAIT_S))
+        async with awaited, made:
+            assert awaited.lease_id != made.lease_id
+        for lease in (entered, awaited, made):
+            assert (await client.time_to_live(lease)).TTL == -1
 
 
 def test_other_keys_below_a_locks_name_cause_an_error(client: Client) -> None:

@@ -7,7 +7,8 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+import traceback
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -40,6 +41,13 @@ def client(three: Cluster) -> Iterator[Client]:
         for _ in three.nodes:  # opens a connection to each
             client.get("ready")
         yield client
+
+
+@pytest.fixture
+def alone(node: Cluster) -> Cluster:
+    """The single member, ready although an earlier test has paused it."""
+    node.wait_ready()
+    return node
 
 
 def outlive(lease: Lease, client: Client, key: str, ttl_s: int = TTL_S) -> None:
@@ -89,12 +97,11 @@ def test_a_lease_outlives_a_killed_member(three: Cluster, client: Client) -> Non
             try:
                 outlive(lease, client, "killed")
             finally:
-                node.start()
-                node.wait_ready()
+                node.start_and_wait()
 
 
 def test_a_frozen_member_is_detected_within_seconds(three: Cluster, client: Client) -> None:
-    frozen = next(node for node in three.nodes if node is not three.leader())
+    frozen = three.follower()
     lease_id = client.grant(60).ID
     with client.watch("frozen") as watch:
         seen: list[float] = []
@@ -137,10 +144,10 @@ def test_an_endpoint_that_was_cut_off_is_detected_and_used_again(three: Cluster)
                     view.wait_until(lambda view: view[""] == wanted, 15)  # noqa: B023 - called at once
 
 
-def test_a_single_frozen_endpoint_gives_known_outcomes(product: servers.Product) -> None:
-    with product_cluster(product) as cluster, Client(cluster.endpoints, timeout_s=2) as client:
+def test_a_single_frozen_endpoint_gives_known_outcomes(alone: Cluster) -> None:
+    with Client(alone.endpoints, timeout_s=2) as client:
         client.put("a", "1")
-        with paused(cluster.nodes[0]):
+        with paused(alone.nodes[0]):
             threading.Event().wait(FRESH_S)  # an endpoint that answered a moment ago gets no ping before a write
             with pytest.raises(ConnectError) as unsent:
                 client.put("a", "2")
@@ -150,12 +157,11 @@ def test_a_single_frozen_endpoint_gives_known_outcomes(product: servers.Product)
         assert client.value("a") == b"1"
 
 
-def test_a_lease_without_renewals_is_lost_before_the_server_ends_it(product: servers.Product) -> None:
+def test_a_lease_without_renewals_is_lost_before_the_server_ends_it(alone: Cluster) -> None:
     with (
-        product_cluster(product) as cluster,
-        Client(cluster.endpoints, timeout_s=2) as client,
+        Client(alone.endpoints, timeout_s=2) as client,
         client.lease(2) as lease,
-        paused(cluster.nodes[0]),
+        paused(alone.nodes[0]),
     ):
         begun = time.monotonic()
         lease.wait_lost()
@@ -176,19 +182,18 @@ def test_a_lock_whose_lease_was_lost_ends_its_block_with_an_error(three: Cluster
         lose()
 
 
-def test_a_command_ends_when_its_lock_is_lost(product: servers.Product, tmp_path: Path) -> None:
+def test_a_command_ends_when_its_lock_is_lost(alone: Cluster, tmp_path: Path) -> None:
     begun, ended = tmp_path / "begun", tmp_path / "ended"
     # The shell would report that its `sleep` was ended too.
     work = f"exec 2>/dev/null; trap 'touch {ended}; exit' TERM; touch {begun}; while :; do sleep 0.1; done"
-    with product_cluster(product) as cluster:
-        words = ["--endpoints", cluster.endpoints[0], "lock", "work", "--ttl", "2", "--", "sh", "-c", work]
-        with subprocess.Popen([sys.executable, "-m", "quorate.ctl.quoratectl", *words], stderr=subprocess.PIPE) as lock:
-            wait_until(begun.exists, "the command runs")
-            with paused(cluster.nodes[0]):
-                wait_until(ended.exists, "the command is told to end", 20)
-            assert lock.stderr
-            assert lock.stderr.read() == b"Error: session expired\n"
-        assert lock.returncode == 1
+    words = ["--endpoints", alone.endpoints[0], "lock", "work", "--ttl", "2", "--", "sh", "-c", work]
+    with subprocess.Popen([sys.executable, "-m", "quorate.ctl.quoratectl", *words], stderr=subprocess.PIPE) as lock:
+        wait_until(begun.exists, "the command runs")
+        with paused(alone.nodes[0]):
+            wait_until(ended.exists, "the command is told to end", 20)
+        assert lock.stderr
+        assert lock.stderr.read() == b"Error: session expired\n"
+    assert lock.returncode == 1
 
 
 def test_a_time_limit_applies_to_locks_watches_and_single_calls(three: Cluster, client: Client) -> None:
@@ -202,52 +207,50 @@ def test_a_time_limit_applies_to_locks_watches_and_single_calls(three: Cluster, 
     deadlines.check(begun + 5, "the client took too long")
 
 
+def in_a_child(work: Callable[[], None]) -> None:
+    """Run a function in a forked process. It has to return without an exception."""
+    if (pid := os.fork()) == 0:
+        try:
+            work()
+            os._exit(0)
+        except BaseException:
+            traceback.print_exc()
+        finally:
+            os._exit(1)
+    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+
+
 def test_a_client_works_in_parent_and_child_after_a_fork(client: Client) -> None:
+    def work() -> None:
+        assert client.value("fork") == b"parent"
+        client.put("fork", "child")
+        with pytest.raises(EtcdError, match="fork"):
+            lease.revoke()
+
     client.put("fork", "parent")
     with client.lease(60) as lease:
-        pid = os.fork()
-        if pid == 0:  # the child reports its progress by its exit status
-            status = 1
-            try:
-                status = 2 if client.value("fork") != b"parent" else 3
-                client.put("fork", "child")
-                try:
-                    lease.revoke()
-                except EtcdError as refused:
-                    status = 0 if "fork" in str(refused) else 4
-            finally:
-                os._exit(status)
-        assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+        in_a_child(work)
         assert client.value("fork") == b"child"
         lease.check()
         client.renew(lease)
 
 
 def test_a_new_client_works_in_a_child_whose_parent_has_one(client: Client, three: Cluster) -> None:
+    def work() -> None:
+        with Client(three.endpoints) as own:
+            assert own.value("ready") == b"1"
+
     client.get("ready")
-    pid = os.fork()
-    if pid == 0:
-        status = 1
-        try:
-            with Client(three.endpoints) as own:
-                status = 0 if own.value("ready") == b"1" else 2
-        finally:
-            os._exit(status)
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+    in_a_child(work)
     assert client.value("ready") == b"1"
 
 
 def test_views_and_watches_of_the_parent_raise_in_a_child(client):
+    def work() -> None:
+        for use in (view.__len__, lambda: view[""], lambda: view.wait_until(id), lambda: next(iter(watch))):
+            with pytest.raises(EtcdError, match="fork"):
+                use()
+
     with client.view("ready") as view, client.watch("ready", timeout_s=1) as watch:
-        pid = os.fork()
-        if pid == 0:
-            status = 1
-            try:
-                for use in (view.__len__, lambda: view[""], lambda: view.wait_until(id), lambda: next(iter(watch))):
-                    with pytest.raises(EtcdError, match="fork"):
-                        use()
-                status = 0
-            finally:
-                os._exit(status)
-        assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+        in_a_child(work)
         assert view[""] == b"1"

@@ -98,14 +98,11 @@ def test_a_view_misses_nothing_despite_a_compaction_during_a_pause(product: serv
         wait_until(lambda: {(each.key, each.value) for each in changes} >= wanted, "the callbacks have run", WAIT_S)
 
 
-def test_a_view_can_be_awaited(node: Cluster) -> None:
-    async def follow() -> bytes | None:
-        async with AsyncClient(node.endpoints) as client, client.view("async/") as view:
-            waiting = asyncio.create_task(view.wait_until(lambda view: view.get("a"), WAIT_S))
-            await client.put("async/a", "1")
-            return await waiting
-
-    assert asyncio.run(follow()) == b"1"
+async def test_a_view_can_be_awaited(node: Cluster) -> None:
+    async with AsyncClient(node.endpoints) as client, client.view("async/") as view:
+        waiting = asyncio.create_task(view.wait_until(lambda view: view.get("a"), WAIT_S))
+        await client.put("async/a", "1")
+        assert await waiting == b"1"
 
 
 def test_a_copy_that_catches_up_claims_only_the_revision_of_its_last_event():

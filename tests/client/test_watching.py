@@ -71,32 +71,26 @@ def test_an_invalid_watcher_is_rejected(client: Client) -> None:
         next(iter(watch))
 
 
-def test_progress_is_reported_on_request(node: Cluster) -> None:
-    async def ask() -> int:
-        async with AsyncClient(node.endpoints) as client:
-            revision = (await client.put("wp", "1")).header.revision
-            async with client.watch("wp", start_revision=revision) as watch:
-                assert (await anext(watch)).events
-                await watch.request_progress()
-                async with asyncio.timeout(10):
-                    answer = await anext(watch)
-                return answer.header.revision - revision
-
-    assert asyncio.run(ask()) >= 0
-
-
-def test_closing_a_watcher_ends_its_reader(node: Cluster) -> None:
-    async def close_while_reading() -> list[object]:
-        async with AsyncClient(node.endpoints) as client:
-            watch = client.watch("never")
-
-            async def read() -> list[object]:
-                return [response async for response in watch]
-
-            reading = asyncio.create_task(read())
-            await client.get("never")
-            await watch.close()
+async def test_progress_is_reported_on_request(node: Cluster) -> None:
+    async with AsyncClient(node.endpoints) as client:
+        revision = (await client.put("wp", "1")).header.revision
+        async with client.watch("wp", start_revision=revision) as watch:
+            assert (await anext(watch)).events
+            await watch.request_progress()
             async with asyncio.timeout(10):
-                return await reading
+                answer = await anext(watch)
+            assert answer.header.revision >= revision
 
-    assert asyncio.run(close_while_reading()) == []
+
+async def test_closing_a_watcher_ends_its_reader(node: Cluster) -> None:
+    async with AsyncClient(node.endpoints) as client:
+        watch = client.watch("never")
+
+        async def read() -> list[object]:
+            return [response async for response in watch]
+
+        reading = asyncio.create_task(read())
+        await client.get("never")
+        await watch.close()
+        async with asyncio.timeout(10):
+            assert await reading == []

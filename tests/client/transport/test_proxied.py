@@ -1,18 +1,17 @@
 """The library behind nginx and HAProxy with their defaults, while members are killed and frozen."""
 
 import asyncio
-import os
-import shutil
 import socket
-import subprocess
 from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
 from harness.deadlines import wait_until
+from harness.nodes.processes import running
 from quorate.client import AsyncClient, ConnectError, LateError, OutcomeUnknownError
 from quorate.testing import Cluster
 from quorate.testing.ports import free_port
+from tests.cluster.nginx import reverse_proxy
 
 WATCHERS = 150  # nginx allows 128 streams on a connection, HAProxy 100
 NGINX = """
@@ -45,9 +44,6 @@ PROXIES = {
 
 @contextmanager
 def proxied(name, directory, members):
-    program = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
-    if program is None:
-        pytest.skip(f"no {name} here: apt-get install {name}")
     settings, member, flag = PROXIES[name]
     port = free_port()
     (directory / name).write_text(settings.format(directory, port, "".join(map(member.format, range(9), members))))
@@ -56,12 +52,9 @@ def proxied(name, directory, members):
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port)) == 0
 
-    with subprocess.Popen([program, flag, directory / name]) as process:
-        try:
-            wait_until(listens, f"{name} listens", 30)
-            yield f"127.0.0.1:{port}"
-        finally:
-            process.kill()
+    with running([reverse_proxy(name), flag, directory / name]):
+        wait_until(listens, f"{name} listens", 30)
+        yield f"127.0.0.1:{port}"
 
 
 class User:
