@@ -16,10 +16,6 @@ def is_keys_only(request: Message) -> bool:
     return "keys_only: true" in str(request)
 
 
-def revision_of(caller: Caller) -> int:
-    return int(caller.unary("KV/Range", rpc.RangeRequest(key=b"\0")).header.revision)
-
-
 def clear(caller: Caller) -> None:
     """Remove all keys and leases. The revision continues."""
     caller.unary("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))

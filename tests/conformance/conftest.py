@@ -7,7 +7,7 @@ import pytest
 
 from harness.callers.rpc import Caller, calling
 from harness.nodes import servers
-from harness.nodes.cluster import product_cluster
+from harness.nodes.cluster import product_cluster, single_node
 from harness.programs import reference
 from harness.programs.etcd import generation
 
@@ -43,5 +43,5 @@ def node(product: servers.Product) -> Iterator[servers.Node]:
 @pytest.fixture(scope="module")
 def quorate_node() -> Iterator[servers.Node]:
     """One running Quorate node, for tests whose expected answers do not come from etcd."""
-    with product_cluster(servers.quorate()) as cluster:
-        yield cluster.nodes[0]
+    with single_node() as node:
+        yield node

@@ -9,6 +9,7 @@ store a field of the last answer
 import http.client
 import json
 import re
+from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -55,8 +56,7 @@ class Gateway:
         headers = {"Content-Type": "application/json"}
         if request["token"]:
             headers["Authorization"] = self.kept[request["token"]]
-        connection = http.client.HTTPConnection(HOST, self.node.client_port, timeout=TIMEOUT_S)
-        try:
+        with closing(http.client.HTTPConnection(self.node.endpoint, timeout=TIMEOUT_S)) as connection:
             connection.request(request["method"], request["path"], request["body"] or None, headers)
             response = connection.getresponse()
             if request["count"]:
@@ -64,8 +64,6 @@ class Gateway:
             else:
                 bodies = [response.read().decode()]
             return response.status, response.headers.get_content_type(), bodies
-        finally:
-            connection.close()
 
     def _shown(self, path: str, status: int, body: str) -> str:
         try:

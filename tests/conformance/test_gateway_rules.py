@@ -4,30 +4,20 @@
 rejected, and routing errors are gRPC statuses.
 """
 
-import http.client
 import json
 from typing import Any
 
 import pytest
 
 from harness.nodes import servers
-from quorate.testing.ports import HOST
+from harness.nodes.cluster import fetch
 
-
-def ask(node: servers.Node, method: str, path: str, body: str = "") -> tuple[int, http.client.HTTPMessage, str]:
-    connection = http.client.HTTPConnection(HOST, node.client_port, timeout=20)
-    try:
-        connection.request(method, path, body or None, {"Content-Type": "application/json"})
-        response = connection.getresponse()
-        return response.status, response.headers, response.read().decode()
-    finally:
-        connection.close()
+JSON = {"Content-Type": "application/json"}
 
 
 def post(node: servers.Node, path: str, request: dict[str, Any]) -> tuple[int, dict[str, Any]]:
-    status, _, body = ask(node, "POST", path, json.dumps(request))
-    answer: dict[str, Any] = json.loads(body)
-    return status, answer
+    answer = fetch(node.endpoint, "POST", path, json.dumps(request), JSON)
+    return answer.status, json.loads(answer.text)
 
 
 def test_unknown_fields_are_ignored(quorate_node: servers.Node) -> None:
@@ -60,7 +50,7 @@ def test_unknown_path_is_not_found(quorate_node: servers.Node) -> None:
 
 
 def test_wrong_method_is_not_implemented(quorate_node: servers.Node) -> None:
-    status, _, body = ask(quorate_node, "GET", "/v3/kv/range")
+    status, body, _ = fetch(quorate_node.endpoint, "GET", "/v3/kv/range", headers=JSON)
     answer = json.loads(body)
     assert (status, answer["code"], answer["message"]) == (501, 12, "Method Not Allowed")
 
@@ -71,7 +61,7 @@ def test_errors_can_be_read_by_clients_of_every_release(quorate_node: servers.No
 
 
 def test_answers_have_the_header_of_grpc_gateway(quorate_node: servers.Node) -> None:
-    _, headers, _ = ask(quorate_node, "POST", "/v3/kv/range", '{"key":"eA=="}')
+    headers = fetch(quorate_node.endpoint, "POST", "/v3/kv/range", '{"key":"eA=="}', JSON).headers
     assert headers["Content-Type"] == "application/json"
     assert headers["Grpc-Metadata-Content-Type"] == "application/grpc"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator
+from contextlib import ExitStack
 from itertools import product as pairs_of
 from pathlib import Path
 from typing import Final
@@ -16,7 +16,8 @@ import pytest
 from harness.deadlines import wait_until
 from harness.nodes import servers
 from harness.nodes.cluster import product_cluster
-from harness.nodes.servers import Cluster, Node
+from harness.nodes.processes import running
+from harness.nodes.servers import Cluster, Node, restore_flags
 from harness.programs import reference
 from harness.programs.etcd import generation
 from quorate.client import Client, methods
@@ -91,23 +92,6 @@ def sources() -> Iterator[Running]:
         yield Running(stack)
 
 
-@contextmanager
-def running(command: Sequence[str], environment: Mapping[str, str]) -> Iterator[None]:
-    """A command that runs until the block ends."""
-    with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            yield
-        finally:
-            process.kill()
-
-
-def restore(tool: Side, backup: Path, node: Node) -> None:
-    """Create the data directory of a node that is not started yet, with the node's flags."""
-    flags = dict(zip(node.flags[::2], node.flags[1::2], strict=True))
-    names = ("--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls")
-    tool.run(tool.offline, "snapshot", "restore", backup, *(word for name in names for word in (name, flags[name])))
-
-
 @directions
 def test_a_backup_can_be_restored_by_every_version(sources: Running, tmp_path: Path, source: str, target: str) -> None:
     old, new = Side(source), Side(target)
@@ -116,7 +100,7 @@ def test_a_backup_can_be_restored_by_every_version(sources: Running, tmp_path: P
     old.run(old.ctl, "--endpoints", node.endpoint, "snapshot", "save", backup)
     new.run(new.offline, "snapshot", "status", backup)
     with product_cluster(new.product, ready=False) as cluster, Client(node.endpoint) as was:
-        restore(new, backup, cluster.nodes[0])
+        new.run(new.offline, "snapshot", "restore", backup, *restore_flags(cluster.nodes[0].flags))
         cluster.start()
         with Client(cluster.endpoints) as now:
             now.delete("ready")
@@ -142,7 +126,7 @@ def test_every_version_can_mirror_every_other(sources: Running, source: str, tar
             here, there = was.get_prefix("k/").kvs, now.get_prefix(copied).kvs
             return [(kv.key[2:], kv.value) for kv in here] == [(kv.key[len(copied) :], kv.value) for kv in there]
 
-        with running([*tool.ctl, *words], tool.environment):
+        with running([*tool.ctl, *words], env=tool.environment):
             wait_until(is_equal, "the keys are there")
             was.put("k/0005", f"for {target}")
             was.delete("k/0006")

@@ -7,9 +7,10 @@ import grpc
 import pytest
 
 from harness.callers.rpc import Caller, refusal
+from harness.nodes.calls import revision_of
 from quorate.proto import rpc_pb2 as rpc
 from tests.conformance.auth_requests import AuthRequests
-from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only, revision_of
+from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only
 from tests.conformance.requests import Request, Requests
 
 REQUESTS: Final = 150

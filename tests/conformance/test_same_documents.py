@@ -8,7 +8,8 @@ import pytest
 from google.protobuf.json_format import MessageToJson
 
 from harness.callers.rpc import Caller
-from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only, revision_of
+from harness.nodes.calls import revision_of
+from tests.conformance.beside import SEEDS, TTL_SLACK_S, clear, is_keys_only
 from tests.conformance.requests import Requests
 
 REQUESTS: Final = 60

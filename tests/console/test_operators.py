@@ -1,7 +1,5 @@
 """A cluster with users: one identity on every screen, editing access, a proxy in front, and a lost majority."""
 
-import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,9 +9,10 @@ from playwright.sync_api import Browser, Page, expect
 
 from harness.deadlines import wait_until
 from harness.nodes.cluster import quorate_cluster
+from harness.nodes.processes import running
 from harness.nodes.servers import Cluster
 from quorate.testing.ports import free_port
-from tests.cluster.nginx import NGINX
+from tests.cluster.nginx import NGINX, reverse_proxy
 from tests.console.conftest import TOKENS, Visitor, call, put
 
 PREFIXED = """  server {{
@@ -153,33 +152,28 @@ def test_root_edits_passwords_roles_and_permissions(browser: Browser, cluster: C
 
 @pytest.mark.thorough
 def test_the_console_works_below_the_path_prefix_of_nginx(browser: Browser, cluster: Cluster, tmp_path: Path) -> None:
-    if shutil.which("nginx") is None:
-        pytest.skip("no nginx on PATH: apt-get install nginx")
     base, port = address(cluster), free_port()
     settings = NGINX.partition("  server {{")[0] + PREFIXED
     (tmp_path / "nginx.conf").write_text(settings.format(directory=tmp_path, port=port, member=base))
     key = b"app/a//b/../c"  # nginx would normalize this in a path
     put(base, key, "before")
-    with subprocess.Popen(["nginx", "-e", "stderr", "-c", tmp_path / "nginx.conf"]) as nginx:
-        try:
-            wait_until((tmp_path / "nginx.pid").exists, "nginx listens")
-            visitor = stranger(browser, f"http://127.0.0.1:{port}/tools/quorate")
-            page = visitor.context.new_page()
-            for start in ("/console", "/"):
-                page.goto(visitor.base + start)
-                assert page.url == f"{visitor.base}/console/"
-            sign_in(page, "alice")
-            page.get_by_role("link", name="Changes").click()
-            put(base, key, "after")
-            page.locator(".row").filter(has_text=key.decode()).filter(has_text="changed").click()
-            expect(page.locator(".diff .added")).to_contain_text("after")
-            expect(page.locator(".curl code")).to_contain_text(f"{visitor.base}/v1/watch")
-            page.get_by_role("button", name="Undo").click()
-            page.get_by_role("button", name="Put 1 key back").click()
-            expect(page.get_by_role("dialog")).to_be_hidden()
-            visitor.close()
-        finally:
-            nginx.terminate()
+    with running([reverse_proxy("nginx"), "-e", "stderr", "-c", tmp_path / "nginx.conf"]):
+        wait_until((tmp_path / "nginx.pid").exists, "nginx listens")
+        visitor = stranger(browser, f"http://127.0.0.1:{port}/tools/quorate")
+        page = visitor.context.new_page()
+        for start in ("/console", "/"):
+            page.goto(visitor.base + start)
+            assert page.url == f"{visitor.base}/console/"
+        sign_in(page, "alice")
+        page.get_by_role("link", name="Changes").click()
+        put(base, key, "after")
+        page.locator(".row").filter(has_text=key.decode()).filter(has_text="changed").click()
+        expect(page.locator(".diff .added")).to_contain_text("after")
+        expect(page.locator(".curl code")).to_contain_text(f"{visitor.base}/v1/watch")
+        page.get_by_role("button", name="Undo").click()
+        page.get_by_role("button", name="Put 1 key back").click()
+        expect(page.get_by_role("dialog")).to_be_hidden()
+        visitor.close()
     assert call(base, "GET", "/keys?prefix=app/a//")["keys"][0]["value"] == "before"
 
 

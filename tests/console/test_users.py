@@ -1,18 +1,15 @@
 """Signing in over TLS, limited permissions, and a member whose console is read-only."""
 
-import json
-import ssl
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
+import httpx
 import pytest
 from playwright.sync_api import Browser, expect
 
-from harness.deadlines import wait_until
-from harness.nodes.cluster import quorate_cluster
+from harness.nodes.cluster import fetch, quorate_cluster, single_node
+from harness.nodes.secure import serve_tls
 from harness.nodes.servers import Node
 from harness.tls.authority import Authority
 from quorate.node.tls.certificates import Purpose, Subject
@@ -21,23 +18,9 @@ from tests.console.conftest import Visitor, call
 
 
 def ask(node: Node, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None) -> int:
-    """The status of a request to a member with a self-signed certificate."""
-    context = ssl._create_unverified_context()
-    data = None if body is None else json.dumps(body).encode()
-    request = Request(f"https://{node.endpoint}{path}", data, {"Content-Type": "application/json", **(headers or {})})
-    request.method = method
-    try:
-        with urlopen(request, timeout=30, context=context) as answer:
-            return int(answer.status)
-    except HTTPError as error:
-        return error.code
-
-
-def is_up(node: Node) -> bool:
-    try:
-        return ask(node, "GET", "/v1/status") == 200
-    except OSError:
-        return False
+    """The status of a request to a member with TLS."""
+    with httpx.Client(base_url=f"https://{node.endpoint}", verify=node.context, timeout=30, trust_env=False) as http:
+        return http.request(method, path, json=body, headers=headers).status_code
 
 
 @pytest.fixture(scope="module")
@@ -45,13 +28,10 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """A member with TLS, users and a read-only console."""
     authority = Authority(tmp_path_factory.mktemp("tls"), "console")
     certificate, key, _ = authority.files("server", Subject("server", ("127.0.0.1",)), Purpose.SERVER)
-    flags = ("--cert-file", certificate, "--key-file", key, "--console", "read-only")
-    with quorate_cluster(1, *flags, ready=False) as cluster:
-        (node,) = cluster.nodes
-        plain = f"http://{node.endpoint}"
-        node.flags = tuple(word.replace(plain, f"https://{node.endpoint}") for word in node.flags)
-        node.start()
-        wait_until(lambda: is_up(node), "it serves", 90)
+    with single_node("--console", "read-only", ready=False) as node:
+        serve_tls(node, "--cert-file", certificate, "--key-file", key)
+        node.context = authority.dialler()
+        node.start_and_wait()
         for key in ("app/a", "secret/a"):
             assert ask(node, "PUT", f"/v1/keys/{key}", "x") == 201
         role = {"name": "app", "permissions": [{"key": "app/", "prefix": True, "access": "readwrite"}]}
@@ -85,20 +65,13 @@ def test_a_user_signs_in_once_for_all_tabs_and_sees_permitted_keys(browser: Brow
 
 
 def test_a_read_only_member_rejects_writes_of_browsers_alone(secured: Node) -> None:
-    token = {"Authorization": _token(secured)}
+    alice = {"name": "alice", "password": "good"}
+    token = {"Authorization": call(f"https://{secured.endpoint}", "POST", "/session", alice)["token"]}
     own = {**token, "Origin": f"https://{secured.endpoint}"}
     assert ask(secured, "PUT", "/v1/keys/app/a", "y", own) == 403
     assert ask(secured, "POST", "/v1/undo", {"key": "app/a", "to": 2}, own) == 403
     assert ask(secured, "POST", "/v1/undo", {"key": "app/a", "to": 2, "dry_run": True}, own) == 200
     assert ask(secured, "PUT", "/v1/keys/app/a", "y", token) == 200
-
-
-def _token(node: Node) -> str:
-    body = json.dumps({"name": "alice", "password": "good"}).encode()
-    request = Request(f"https://{node.endpoint}/v1/session", body, {"Content-Type": "application/json"})
-    with urlopen(request, timeout=30, context=ssl._create_unverified_context()) as answer:
-        token: str = json.load(answer)["token"]
-        return token
 
 
 @pytest.mark.thorough
@@ -135,7 +108,6 @@ def test_a_user_by_certificate_needs_no_sign_in(browser: Browser, tmp_path: Path
 
 
 def test_a_member_without_a_console_answers_404() -> None:
-    with quorate_cluster(1, "--console", "off") as cluster:
+    with single_node("--console", "off") as node:
         for path in ("/", "/console/"):
-            with pytest.raises(HTTPError, match="404"):
-                urlopen(Request(f"http://{cluster.endpoints[0]}{path}", headers={"Accept": "text/html"}), timeout=30)
+            assert 404 == fetch(node.endpoint, "GET", path, headers={"Accept": "text/html"}).status

@@ -24,12 +24,12 @@ from typing import Any
 
 import pytest
 
-from harness import deadlines
 from harness.deadlines import wait_until
 from quorate.node.launcher import preparation, run_directory
 from quorate.node.launcher.etcd_data import BBOLT_MARK
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
+from quorate.testing.ports import free_port
 
 pytestmark = pytest.mark.slow  # a real node for most tests
 
@@ -80,6 +80,16 @@ class Running:
         while (text := self._queue.get(timeout=SECONDS_MAX)) is not None:
             self.text.append(text)
         return status
+
+    def stop(self) -> int:
+        """The same after SIGTERM."""
+        self.process.terminate()
+        return self.end()
+
+    def refusal(self) -> str:
+        """Wait for the end with status 1 and return the last line."""
+        assert self.end() == 1, self.text
+        return self.text[-1]
 
 
 Start = Callable[..., Running]
@@ -146,9 +156,7 @@ def limit(limits: dict[int, int]) -> None:
 
 
 def free_url() -> str:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return f"http://127.0.0.1:{listener.getsockname()[1]}"
+    return f"http://127.0.0.1:{free_port()}"
 
 
 def is_gone(pid: int) -> bool:
@@ -163,8 +171,7 @@ def test_node_starts_four_services_and_stops_them_in_order_on_sigterm(start: Sta
     node.line("ready to serve client requests", name="infra1")
     for service in ("api", "consensus", "storage", "watch"):
         node.line("up", service=service)
-    node.process.terminate()
-    assert node.end() == -signal.SIGTERM
+    assert node.stop() == -signal.SIGTERM
     closed = [json.loads(text)["service"] for text in node.text if '"msg":"closed ' in text]
     assert closed == ["api", "consensus", "storage", "watch", "node"]
 
@@ -206,8 +213,7 @@ def test_remains_of_a_killed_supervisor_do_not_delay_the_next_start(start: Start
     killed.end()
     again = start()
     again.line("ready to serve client requests")
-    again.process.terminate()
-    again.end()
+    again.stop()
     assert "stale socket" not in "".join(again.text)
 
 
@@ -232,8 +238,7 @@ def test_a_service_that_needs_the_operator_ends_the_node_with_a_sentence(start: 
     (tmp_path / "data").mkdir(mode=0o700)
     (tmp_path / "data" / "consensus.does").write_text("refuse")
     node = start()
-    assert node.end() == 1
-    assert node.text[-1] == "quorate: the log is damaged at byte 7\n"
+    assert node.refusal() == "quorate: the log is damaged at byte 7\n"
     assert "Traceback" not in "".join(node.text)
 
 
@@ -242,22 +247,16 @@ def test_services_die_with_the_node(start: Start) -> None:
     pids = [node.line("up", service=service)["pid"] for service in ("api", "consensus", "storage", "watch")]
     node.process.kill()
     node.process.wait(SECONDS_MAX)
-    deadline = time.monotonic() + SECONDS_MAX
-    while not all(map(is_gone, pids)):
-        deadlines.check(deadline)
+    wait_until(lambda: all(map(is_gone, pids)), "the services have ended", SECONDS_MAX)
 
 
 def test_second_node_on_the_same_data_is_refused(start: Start) -> None:
     start().line("ready to serve client requests")
-    second = start()
-    assert second.end() == 1
-    assert re.fullmatch(r"quorate: another node is running with /\S+ \(--data-dir\)\n", second.text[-1])
+    assert re.fullmatch(r"quorate: another node is running with /\S+ \(--data-dir\)\n", start().refusal())
 
 
 def test_port_in_use_is_named_with_its_flag(start: Start) -> None:
-    with socket.socket() as other:
-        other.bind(("127.0.0.1", 0))
-        other.listen()
+    with socket.create_server(("127.0.0.1", 0)) as other:
         url = f"http://127.0.0.1:{other.getsockname()[1]}"
         node = start(f"--listen-peer-urls={url}")
         assert node.end() == 1
@@ -266,15 +265,18 @@ def test_port_in_use_is_named_with_its_flag(start: Start) -> None:
 
 def test_a_missing_supervisor_file_is_named(start: Start, tmp_path: Path) -> None:
     node = start(QUORATE_SUPERVISORD_CONF=f"{tmp_path}/none.conf")
-    assert node.end() == 1
-    assert node.text[-1] == f"quorate: there is no file {tmp_path}/none.conf (QUORATE_SUPERVISORD_CONF)\n"
+    assert node.refusal() == f"quorate: there is no file {tmp_path}/none.conf (QUORATE_SUPERVISORD_CONF)\n"
 
 
 def test_a_data_directory_that_cannot_be_created_is_named(start: Start, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     node = start(f"--data-dir={tmp_path}/file/data")
-    assert node.end() == 1
-    assert node.text[-1] == f"quorate: cannot write to {tmp_path}/file/data (--data-dir): not a directory\n"
+    assert node.refusal() == f"quorate: cannot write to {tmp_path}/file/data (--data-dir): not a directory\n"
+
+
+def test_certificate_that_cannot_be_read_is_named(start: Start, tmp_path: Path) -> None:
+    node = start(f"--cert-file={tmp_path}/none.pem", f"--key-file={tmp_path}/none-key.pem")
+    assert node.refusal() == f"quorate: cannot read {tmp_path}/none.pem (--cert-file): no such file or directory\n"
 
 
 @pytest.mark.parametrize("name", ["member/snap/db", "member/wal/meta.a", "member/snap", "member/wal"])
@@ -298,8 +300,7 @@ def test_a_data_directory_of_etcd_is_not_changed(start: Start, tmp_path: Path) -
     node = start(
         f"--data-dir={tmp_path}/data", "--initial-cluster=default=http://localhost:2380,b=http://10.0.0.2:2380"
     )
-    assert node.end() == 1
-    assert "holds the data of an etcd; `quorateutl snapshot restore" in node.text[-1]
+    assert "holds the data of an etcd; `quorateutl snapshot restore" in node.refusal()
     assert database.read_bytes()[16:20] == BBOLT_MARK
     assert list((tmp_path / "data" / "member" / "wal").iterdir()) == []
 
@@ -310,12 +311,6 @@ def test_a_data_directory_open_to_others_causes_a_warning(start: Start, tmp_path
     start(f"--data-dir={tmp_path}/data").line(
         "the data directory is open to other users; its mode should be 0700", mode="0750"
     )
-
-
-def test_certificate_that_cannot_be_read_is_named(start: Start, tmp_path: Path) -> None:
-    node = start(f"--cert-file={tmp_path}/none.pem", f"--key-file={tmp_path}/none-key.pem")
-    assert node.end() == 1
-    assert node.text[-1] == f"quorate: cannot read {tmp_path}/none.pem (--cert-file): no such file or directory\n"
 
 
 def test_tracing_without_its_packages_names_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -341,16 +336,13 @@ def test_a_log_file_that_cannot_be_opened_is_named(start: Start, tmp_path: Path)
 
 def test_run_directory_open_to_others_is_refused(start: Start, short_path: Path) -> None:
     (short_path / "run").mkdir(mode=0o755)
-    node = start(f"--run-dir={short_path}/run")
-    assert node.end() == 1
-    assert "is open to other users" in node.text[-1]
+    assert "is open to other users" in start(f"--run-dir={short_path}/run").refusal()
 
 
 def test_run_directory_without_room_for_sockets_is_refused(start: Start, short_path: Path) -> None:
     longest = short_path / ("r" * (run_directory.BYTES_MAX - len(f"{short_path}/")))
     refused = start(f"--run-dir={longest}x")
-    assert refused.end() == 1
-    assert refused.text[-1].endswith("of sockets; name one of at most 83 bytes with --run-dir\n")
+    assert refused.refusal().endswith("of sockets; name one of at most 83 bytes with --run-dir\n")
     assert list(short_path.iterdir()) == []
     start(f"--run-dir={longest}").line("ready to serve client requests")
 
@@ -361,11 +353,8 @@ def test_the_run_directory_is_removed_when_the_node_ends(start: Start, tmp_path:
     node = start(XDG_RUNTIME_DIR=str(place))
     node.line("ready to serve client requests")
     assert ((tmp_path / "data" / "run").resolve() / "supervisor.sock").is_socket()
-    second = start(XDG_RUNTIME_DIR=str(place))
-    assert second.end() == 1
-    assert "another node is running" in second.text[-1]
-    node.process.terminate()
-    node.end()
+    assert "another node is running" in start(XDG_RUNTIME_DIR=str(place)).refusal()
+    node.stop()
     assert list(place.iterdir()) == []
     unreadable = start(
         f"--cert-file={tmp_path}/none.pem", f"--key-file={tmp_path}/none.pem", XDG_RUNTIME_DIR=str(place)
@@ -386,8 +375,7 @@ def test_the_next_node_removes_the_run_directory_of_a_killed_one(start: Start, s
     assert list(first_place.iterdir()) == []
     node = start(XDG_RUNTIME_DIR=str(second_place))
     node.line("ready to serve client requests")
-    node.process.terminate()
-    node.end()
+    node.stop()
     assert list(second_place.iterdir()) == []
 
 
@@ -408,8 +396,7 @@ def test_unknown_flag_prints_the_usage_and_exits_with_2(start: Start) -> None:
 )
 def test_wrong_settings_are_logged_in_etcds_words_and_exit_with_1(start, arguments, environment, message, error):
     node = start(*arguments, **environment)
-    assert node.end() == 1
-    line = json.loads(node.text[-1])
+    line = json.loads(node.refusal())
     assert line["msg"].startswith(message)
     assert error in line.get("error", "")
 
@@ -439,10 +426,7 @@ def test_an_unread_log_blocks_neither_the_services_nor_the_stop(start: Start, tm
     reader, writer = os.pipe()
     node = start(stderr=writer)
     os.close(writer)
-    deadline = time.monotonic() + SECONDS_MAX
-    while not (tmp_path / "data" / "storage.talked").exists():
-        deadlines.check(deadline)
-        time.sleep(0.02)
+    wait_until((tmp_path / "data" / "storage.talked").exists, "storage has filled the pipe", SECONDS_MAX)
     node.process.terminate()
     assert node.process.wait(SECONDS_MAX) == -signal.SIGTERM
     with os.fdopen(reader) as log:
@@ -467,8 +451,7 @@ def test_the_main_process_reports_readiness_to_the_init_system(start: Start, tmp
 def test_the_log_goes_to_both_streams_when_both_are_named(start: Start) -> None:
     node = start("--log-outputs=stdout,stderr")
     node.line("ready to serve client requests")
-    node.process.terminate()
-    node.end()
+    node.stop()
     assert node.process.stdout is not None
     printed = node.process.stdout.read()
     for message in ("starting", "ready to serve client requests", "closed etcd server"):
@@ -486,8 +469,7 @@ def test_services_start_again_after_their_run_directory_was_removed(start: Start
     node.line("ready to serve client requests")
     assert node.line("up", service="storage")["pid"] != first
     wait_running(tmp_path, "storage")
-    node.process.terminate()
-    assert node.end() == -signal.SIGTERM
+    assert node.stop() == -signal.SIGTERM
     assert not removed.exists()
 
 

@@ -13,7 +13,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+import pytest
+
 from harness.deadlines import MissedDeadline
+from harness.nodes import processes
+from harness.programs.etcd import etcdctls
 
 ANSWER_S: Final = 40.0
 _ENDED: Final = object()
@@ -72,3 +76,14 @@ def running(arguments: Sequence[str], environment: Mapping[str, str]) -> Iterato
         for pipe in (process.stdin, process.stdout):
             if pipe is not None:
                 pipe.close()
+
+
+@contextmanager
+def etcdctl_holding(endpoint: str, command: str, name: str, *more: str) -> Iterator[subprocess.Popen[bytes]]:
+    """`etcdctl lock` or `elect`, from the moment it has won until the block ends."""
+    if not etcdctls():
+        pytest.skip("no etcdctl found: install Debian's etcd-client")
+    words = [next(iter(etcdctls().values())), "--endpoints", endpoint, command, name, *more]
+    with processes.running(words, stdout=subprocess.PIPE, env=os.environ | {"ETCDCTL_API": "3"}) as process:
+        assert process.stdout.readline().startswith(f"{name}/".encode())
+        yield process

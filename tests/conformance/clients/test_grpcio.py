@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-import grpc
 import pytest
 
-from harness.callers.rpc import Caller, calling, refusal
+from harness.callers.rpc import Caller, calling
 from harness.nodes import servers
+from harness.nodes.calls import put, refused
 from quorate.proto import health_pb2, rpc_pb2
 
 
@@ -14,11 +14,6 @@ from quorate.proto import health_pb2, rpc_pb2
 def caller(node: servers.Node) -> Iterator[Caller]:
     with calling(node.endpoint) as connected:
         yield connected
-
-
-def put(caller: Caller, key: bytes, value: bytes = b"v") -> int:
-    revision: int = caller.unary("KV/Put", rpc_pb2.PutRequest(key=key, value=value)).header.revision
-    return revision
 
 
 @pytest.mark.parametrize(
@@ -126,32 +121,25 @@ REFUSED = {
 @pytest.mark.parametrize("case", REFUSED)
 def test_refusal_has_etcds_code_and_text(caller: Caller, case: str) -> None:
     method, request, code, text = REFUSED[case]
-    with pytest.raises(grpc.RpcError) as refused:
-        caller.unary(method, request)
-    assert refusal(refused.value) == (code, text)
+    assert refused(caller.unary, method, request) == (code, text)
 
 
 def test_message_beyond_the_limit_is_refused_by_the_transport(caller: Caller) -> None:
-    with pytest.raises(grpc.RpcError) as refused:
-        caller.unary("KV/Put", rpc_pb2.PutRequest(key=b"huge", value=b"x" * 3_000_000))
-    code, text = refusal(refused.value)
+    code, text = refused(caller.unary, "KV/Put", rpc_pb2.PutRequest(key=b"huge", value=b"x" * 3_000_000))
     assert code == "RESOURCE_EXHAUSTED"
     assert text.startswith("grpc: received message larger than max (")
 
 
 def test_unknown_method_and_service_are_unimplemented(caller: Caller) -> None:
     for path in ("/etcdserverpb.KV/Frobnicate", "/nobody.Nothing/Call"):
-        with pytest.raises(grpc.RpcError) as refused:
-            caller.raw(path, b"")
-        assert refusal(refused.value)[0] == "UNIMPLEMENTED"
+        assert refused(caller.raw, path, b"")[0] == "UNIMPLEMENTED"
 
 
 def test_health_service_knows_only_the_whole_server(caller: Caller) -> None:
     answer = caller.unary("Health/Check", health_pb2.HealthCheckRequest())
     assert answer.status == health_pb2.HealthCheckResponse.SERVING
-    with pytest.raises(grpc.RpcError) as refused:
-        caller.unary("Health/Check", health_pb2.HealthCheckRequest(service="etcdserverpb.KV"))
-    assert refusal(refused.value) == ("NOT_FOUND", "unknown service")
+    found = refused(caller.unary, "Health/Check", health_pb2.HealthCheckRequest(service="etcdserverpb.KV"))
+    assert found == ("NOT_FOUND", "unknown service")
 
 
 def test_a_large_range_arrives_complete(caller: Caller) -> None:

@@ -1,15 +1,13 @@
 """npm's etcd3, unmodified, over Node's own HTTP/2 (grpc-js): the same results with Quorate and with real etcd."""
 
-import os
-import subprocess
 from typing import Any, Final
 
 import pytest
 
 from harness.nodes import servers
 from harness.nodes.cluster import quorate_cluster
-from harness.programs.etcd import etcdctls
 from tests.conformance import npm
+from tests.conformance.clients.programs import etcdctl_holding
 
 EXPECTED: Final[dict[str, Any]] = {
     "kv": {
@@ -73,22 +71,15 @@ def test_cluster_and_status(node: servers.Node) -> None:
 
 
 def test_its_candidates_share_one_queue_with_those_of_etcdctl(node: servers.Node) -> None:
-    if not etcdctls():
-        pytest.skip("no etcdctl found: install Debian's etcd-client")
-    etcdctl = next(iter(etcdctls().values()))
-    elect = [etcdctl, "--endpoints", node.endpoint, "elect", "election/mixed", "from etcdctl"]
-    with subprocess.Popen(elect, stdout=subprocess.PIPE, env=os.environ | {"ETCDCTL_API": "3"}) as first:
-        try:
-            assert first.stdout is not None
-            assert first.stdout.readline().startswith(b"election/mixed/")
-            with npm.run("candidate", [node.endpoint]) as second:
-                assert "waiting" == second.next()
-                first.terminate()
-                assert "elected" == second.next()
-                second.tell("resign")
-                assert "resigned" == second.next()
-        finally:
-            first.kill()
+    with (
+        etcdctl_holding(node.endpoint, "elect", "election/mixed", "from etcdctl") as first,
+        npm.run("candidate", [node.endpoint]) as second,
+    ):
+        assert "waiting" == second.next()
+        first.terminate()
+        assert "elected" == second.next()
+        second.tell("resign")
+        assert "resigned" == second.next()
 
 
 @pytest.mark.clients

@@ -1,16 +1,14 @@
 """PyPI's aetcd and etcd3, unmodified, over gRPC: the same results with Quorate and with real etcd."""
 
-import os
-import subprocess
 from collections.abc import Iterator
 from typing import Any, Final
 
 import pytest
 
 from harness.nodes import servers
-from harness.programs.etcd import etcdctls
 from tests.cluster.guarded import PASSWORD, Guarded, guarded_cluster
 from tests.conformance import pypi
+from tests.conformance.clients.programs import etcdctl_holding
 
 LIBRARIES: Final = ("aetcd", "etcd3")
 EXPECTED: Final[dict[str, Any]] = {
@@ -48,17 +46,10 @@ def test_with_auth_on_aetcd_logs_in(guarded: Guarded) -> None:
 
 
 def test_its_locks_are_independent_of_those_of_etcdctl(node: servers.Node) -> None:
-    if not etcdctls():
-        pytest.skip("no etcdctl found: install Debian's etcd-client")
-    etcdctl = next(iter(etcdctls().values()))
-    command = [etcdctl, "--endpoints", node.endpoint, "lock", "/locks/mixed"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, env=os.environ | {"ETCDCTL_API": "3"}) as first:
-        try:
-            assert first.stdout is not None
-            assert first.stdout.readline().startswith(b"/locks/mixed/")
-            with pypi.run("etcd3", "beside_etcdctl", node.endpoint) as second:
-                assert second.next() is True
-                second.tell("go on")
-                assert ["/locks", "/locks/mixed"] == second.next()
-        finally:
-            first.kill()
+    with (
+        etcdctl_holding(node.endpoint, "lock", "/locks/mixed"),
+        pypi.run("etcd3", "beside_etcdctl", node.endpoint) as second,
+    ):
+        assert second.next() is True
+        second.tell("go on")
+        assert ["/locks", "/locks/mixed"] == second.next()

@@ -10,6 +10,7 @@ import pytest
 
 from harness.deadlines import wait_until
 from harness.nodes import servers
+from harness.nodes.processes import running
 from harness.programs.etcd import etcdctls
 from quorate.testing.ports import HOST
 
@@ -41,20 +42,17 @@ def test_a_file_follows_the_registered_nodes(node: servers.Node, tmp_path: Path)
         "FILE": str(file),
     }
     watch = [etcdctl, "watch", "--prefix", "--rev", "1", PREFIX, "--", "sh", "-c", RENDER]
-    with subprocess.Popen(watch, stdout=subprocess.DEVNULL, env=environment) as renderer:
-        try:
-            expect(file, "10.0.0.1:80")
-            lease = client.lease(ttl=60)
-            client.put(f"{PREFIX}2", "10.0.0.2:80", lease=lease)
-            expect(file, "10.0.0.1:80", "10.0.0.2:80")
-            client.put(f"{PREFIX}1", "10.0.0.9:80")
-            expect(file, "10.0.0.9:80", "10.0.0.2:80")
-            lease.revoke()
-            expect(file, "10.0.0.9:80")
-            client.delete_prefix(PREFIX)
-            expect(file)
-        finally:
-            renderer.kill()
+    with running(watch, stdout=subprocess.DEVNULL, env=environment):
+        expect(file, "10.0.0.1:80")
+        lease = client.lease(ttl=60)
+        client.put(f"{PREFIX}2", "10.0.0.2:80", lease=lease)
+        expect(file, "10.0.0.1:80", "10.0.0.2:80")
+        client.put(f"{PREFIX}1", "10.0.0.9:80")
+        expect(file, "10.0.0.9:80", "10.0.0.2:80")
+        lease.revoke()
+        expect(file, "10.0.0.9:80")
+        client.delete_prefix(PREFIX)
+        expect(file)
 
 
 def expect(file: Path, *addresses: str) -> None:
