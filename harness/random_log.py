@@ -150,6 +150,6 @@ class RandomLog:
 
     def _v2(self) -> bytes:
         rng = self._rng
-        method = rng.choice((v2.Method.PUT, v2.Method.POST, v2.Method.DELETE, v2.Method.SYNC))
+        method = rng.choice((v2.V2Method.PUT, v2.V2Method.POST, v2.V2Method.DELETE, v2.V2Method.SYNC))
         path = rng.choice((b"/1/a", b"/1/a/b", b"/1/c"))
         return v2.V2Request(method, path, b"v", ttl=rng.choice((None, 20)), time_ns=self._index * 10**9).pack()

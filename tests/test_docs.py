@@ -181,7 +181,7 @@ def test_the_limits_of_the_threat_model_match_the_code() -> None:
     mib = 1 << 20
     bounds = {
         "connections of a worker": f"{listener.CONNECTIONS_MAX:,}",
-        "time for the first bytes": f"{listener.FIRST_OCTETS_TIMEOUT_S:g} s; {http1.HEAD_TIMEOUT_S:g} s; "
+        "time for the first bytes": f"{listener.FIRST_BYTES_TIMEOUT_S:g} s; {http1.HEAD_TIMEOUT_S:g} s; "
         f"{asgi.BODY_TIMEOUT_S:g} s",
         "headers of a request": f"{http1.HEAD_BYTES_MAX // 1024} KiB",
         "a message; all incomplete requests": f"{ConnectionLimits().partial_bytes_max // mib} MiB",

@@ -36,6 +36,14 @@ def test_a_folder_has_few_enough_modules_to_see_at_once() -> None:
     assert {} == {folder: size for folder, size in sizes.items() if size > FOLDER_FILES_MAX}
 
 
+def test_each_class_of_the_server_has_a_name_of_its_own() -> None:
+    """Published names cannot change: those of the libraries, of the OpenAPI models, and of the headings of `--help`."""
+    published = ("quorate.client.", "quorate.testing.", "quorate.api.http.rest.routes.", "quorate.node.settings.config")
+    paths = (path for name, path in SOURCE.items() if name.startswith("quorate.") and not name.startswith(published))
+    names = Counter(name for path in paths for name in re.findall(r"^class ([A-Z]\w*)", path.read_text(), re.MULTILINE))
+    assert [] == [name for name, count in names.items() if count > 1]
+
+
 def test_simulated_code_reaches_the_operating_system_through_one_module() -> None:
     direct = re.compile(
         r"from time import|\btime\.(monotonic|time|perf_counter|sleep)|datetime\.now|os\.urandom"

@@ -23,13 +23,13 @@ from quorate.wire.messages import (
     SNAPSHOT_POSITION,
     START,
     STORAGE_HELLO,
+    AppliedKind,
     ClusterOp,
-    EntryKind,
     Kind,
     Op,
     Origin,
     Part,
-    Role,
+    RoleReport,
     chunks_of,
     pack_chunk,
     pack_command,
@@ -53,7 +53,7 @@ class Neighbour:
         self.endpoint = Endpoint(run_directory, address)
         self.endpoint.when_opened(self.opened)
         self.channel = self.endpoint.connect(Address(Part.CONSENSUS), self.hello)
-        self.roles: list[Role] = []
+        self.roles: list[RoleReport] = []
         self._loop: asyncio.AbstractEventLoop | None = None
         self._open = True
 
@@ -80,7 +80,7 @@ class Neighbour:
             for channel, arrived in batches:
                 for message in arrived:
                     if message[0] == Kind.ROLE:
-                        self.roles.append(Role.unpack(message[1]))
+                        self.roles.append(RoleReport.unpack(message[1]))
                     else:
                         self.take(channel, message)
         self.flush()
@@ -150,7 +150,7 @@ class FakeStorage(Neighbour):
         if not self.is_lazy:
             self.durable_index = index
         self.kinds.append(kind)
-        if kind == EntryKind.BATCH:
+        if kind == AppliedKind.BATCH:
             for chunk in chunks_of(body[ENTRY.size :]):
                 self.state.append(Applied(index, chunk.number, chunk.commands))
 

@@ -18,10 +18,10 @@ from quorate.wire import errors, messages
 from quorate.wire.backups import unpack_order
 from quorate.wire.errors import EtcdError
 from quorate.wire.identity import AuthState, Caller
-from quorate.wire.messages import Chunk, ClusterOp, Kind, Op, Part, Role
+from quorate.wire.messages import Chunk, ClusterOp, Kind, Op, Part, RoleReport
 from quorate.wire.sockets import Address, Channel, Endpoint
 
-LEADER = Role(
+LEADER = RoleReport(
     cluster_id=14841639068965178418,
     member_id=10276657743932975437,
     term=2,
@@ -96,7 +96,7 @@ class FakeRing:
         parts = (self._consensus, self._storage)
         return all(part is not None and all(side.opened for side in part.channels.values()) for part in parts)
 
-    def say_role(self, role: Role) -> None:
+    def say_role(self, role: RoleReport) -> None:
         """Announce a change of role to the workers."""
         self.role = role
         assert self._consensus is not None

@@ -126,7 +126,7 @@ async def examine(node: NodeView, config: Config | None, known: Basis, viewer: V
     )
     figures = samples.read(texts) | samples.read([machine.certificates])  # other workers have the same files
     members = members_of(known, figures)
-    condition = member.Condition(
+    condition = member.MemberCondition(
         status,
         members,
         figures,

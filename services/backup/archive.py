@@ -33,7 +33,7 @@ _SEGMENT: Final = re.compile(r"[0-9]{8}-[0-9a-f]{8}")  # a number above all earl
 _PIECE: Final = re.compile(r"[0-9]{10}\.changes")
 
 
-class BadFile(Exception):
+class BadBackupFile(Exception):
     """A file of the backup cannot be used. The text is its name and the reason."""
 
     def __init__(self, name: str, reason: str) -> None:
@@ -41,7 +41,7 @@ class BadFile(Exception):
         self.name = name
 
 
-class KeyMissing(BadFile):
+class KeyMissing(BadBackupFile):
     """The key of an encrypted file is missing."""
 
 
@@ -49,7 +49,7 @@ class BrokenChain(Exception):
     """The piece that a writer stored last is no longer at the target."""
 
 
-class Base(NamedTuple):
+class BaseBackup(NamedTuple):
     """The nearest full backup that leads to a piece."""
 
     header: Header  # of piece 0 of its segment
@@ -95,7 +95,7 @@ def full_name(history: str, segment: str) -> str:
 
 
 class Archive:
-    """Reads and writes the files. OSError if the target fails; BadFile for a file that is missing or damaged."""
+    """Reads and writes the files. OSError if the target fails; BadBackupFile for a file that is missing or damaged."""
 
     def __init__(self, target: Target, keys: Keyring) -> None:
         self.target = target
@@ -131,9 +131,9 @@ class Archive:
         try:
             header, body = pieces.unpack(content.getvalue())
         except ValueError as error:
-            raise BadFile(name, f"is damaged: {error}") from None
+            raise BadBackupFile(name, f"is damaged: {error}") from None
         if (header.history, header.segment, header.number) != (history, segment, number):
-            raise BadFile(name, f"is a copy of {piece_name(header.history, header.segment, header.number)}")
+            raise BadBackupFile(name, f"is a copy of {piece_name(header.history, header.segment, header.number)}")
         return header, body
 
     def header(self, history: str, segment: str, number: int) -> Header:
@@ -157,13 +157,13 @@ class Archive:
             with self.target.reading(name) as source:
                 self.keys.decrypt(source, write)
         except FileNotFoundError:
-            raise BadFile(name, "is missing") from None
+            raise BadBackupFile(name, "is missing") from None
         except PermissionError as error:
-            raise BadFile(name, f"cannot be read: {error.strerror}") from None
+            raise BadBackupFile(name, f"cannot be read: {error.strerror}") from None
         except WrongKey as error:
             raise KeyMissing(name, str(error)) from None
         except Garbled as error:
-            raise BadFile(name, f"is damaged: {error}") from None
+            raise BadBackupFile(name, f"is damaged: {error}") from None
 
     def write(self, name: str, source: Reader) -> None:
         with self.target.writing(name) as write:
@@ -181,7 +181,7 @@ class Archive:
         return scratch
 
     def check_full(self, name: str, copy: Write = len) -> None:
-        """BadFile unless a full backup ends with the SHA-256 of the rest. `copy` gets the plain content."""
+        """BadBackupFile unless a full backup ends with the SHA-256 of the rest. `copy` gets the plain content."""
         digest, tail = hashlib.sha256(), b""
 
         def add(block: bytes) -> None:
@@ -193,7 +193,7 @@ class Archive:
 
         self.read(name, add)
         if digest.digest() != tail:
-            raise BadFile(name, "is damaged: its checksum is wrong")
+            raise BadBackupFile(name, "is damaged: its checksum is wrong")
 
     def expect(self, header: Header) -> None:
         """BrokenChain unless a piece is there."""
@@ -226,7 +226,7 @@ class Archive:
                 return pieces.name_of(history, segment, numbers[-1])
         return ""
 
-    def base(self, head: Header) -> Base | None:
+    def base(self, head: Header) -> BaseBackup | None:
         """None unless a full backup and all pieces from there to `head` are listed. Reads only each piece 0.
 
         KeyMissing if the way is encrypted and there is no key at all: plain text must not follow.
@@ -235,17 +235,17 @@ class Archive:
         while segment and set(self.numbers(history, segment)).issuperset(range(number + 1)):
             try:
                 first = self.header(history, segment, 0)
-            except BadFile as error:
+            except BadBackupFile as error:
                 if isinstance(error, KeyMissing) and not self.keys.public:
                     raise
                 break
             if (size_bytes := self.full_bytes(history, segment)) is not None:
-                return Base(first, size_bytes, depth)
+                return BaseBackup(first, size_bytes, depth)
             segment = first.parent_segment if first.parent_segment < segment else ""
             number, depth = first.parent_number, depth + 1
         return None
 
-    def has_base(self, base: Base) -> bool:
+    def has_base(self, base: BaseBackup) -> bool:
         """Whether a full backup and its piece 0 are still there."""
         history, segment = base.header.history, base.header.segment
         return self.full_bytes(history, segment) == base.size_bytes and self._has_piece(history, segment, 0)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from quorate.backup.archive import Archive, BadFile, KeyMissing, cluster_of, full_name, piece_name
+from quorate.backup.archive import Archive, BadBackupFile, KeyMissing, cluster_of, full_name, piece_name
 from quorate.backup.pieces import Header
 
 
@@ -28,13 +28,13 @@ class Point(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Segment:
+class BackupSegment:
     """The part of a segment that can be restored."""
 
     first: Header
     last: Header
     full_bytes: int | None  # None without a usable full backup
-    parent: Segment | None  # None unless the parent piece can be restored
+    parent: BackupSegment | None  # None unless the parent piece can be restored
 
     def covers(self, point: Point) -> bool:
         if point.time_ms is not None:
@@ -57,7 +57,7 @@ class HistoryCatalog:
 
     def __init__(self, archive: Archive, name: str, bad: Mapping[str, str]) -> None:
         self.name = name
-        self.segments: dict[str, Segment] = {}  # the oldest first
+        self.segments: dict[str, BackupSegment] = {}  # the oldest first
         self.faults: list[str] = []  # a sentence for each file that is missing or damaged
         self.is_locked = False
         self._cut: dict[str, str] = {}  # by segment: why it has pieces that cannot be restored
@@ -66,7 +66,7 @@ class HistoryCatalog:
         for segment in archive.segments(name):
             self._add(segment)
 
-    def segment_for(self, point: Point) -> Segment | None:
+    def segment_for(self, point: Point) -> BackupSegment | None:
         """The segment to restore from. None for the newest state if newer pieces exist that cannot be restored, and
         for a time that is ambiguous.
         """
@@ -149,7 +149,7 @@ class HistoryCatalog:
             self._note(self._reason(first.parent_segment, parent.last.number + 1))
             parent = None
         if full_bytes is not None or parent is not None:
-            self.segments[name] = Segment(first, last, full_bytes, parent)
+            self.segments[name] = BackupSegment(first, last, full_bytes, parent)
         elif first.parent_segment in self._cut:
             self._cut[name] = self._cut[first.parent_segment]
         elif first.parent_segment in self.segments:
@@ -178,7 +178,7 @@ class HistoryCatalog:
     def _header(self, segment: str, number: int) -> Header | None:
         try:
             return self._archive.header(self.name, segment, number)
-        except BadFile as error:
+        except BadBackupFile as error:
             self.is_locked |= isinstance(error, KeyMissing)
             self._bad[error.name] = self._note(str(error))
             return None

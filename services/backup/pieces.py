@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, fields, replace
 from struct import Struct
 from typing import Any, Final
 
-from quorate.storage.backup.changes import KEYS, META, MOMENTS, TABLES, Edit, Position, Step
+from quorate.storage.backup.changes import KEYS, META, MOMENTS, TABLES, ChangeStep, Edit, HistoryPosition
 
 BUCKETS: Final = (KEYS, MOMENTS, META, *TABLES)  # an edit names its bucket by the position here
 DIGEST_BYTES: Final = 32
@@ -30,7 +30,7 @@ class Header:
     parent_segment: str  # empty unless piece 0 of this segment has the state of an earlier piece
     parent_number: int
     time_ms: int  # all changes before this time are included, unless it lies in a period of `unseen`
-    position: Position
+    position: HistoryPosition
     total_bytes: int  # of the steps in this piece and in all that it continues
     had_base: bool  # its writer knew a full backup that leads here
     member: str  # name of its writer
@@ -68,7 +68,7 @@ def name_of(history: str, segment: str, number: int) -> str:
     return f"{history}/{segment}/{number}"
 
 
-def pack_steps(steps: Iterable[Step]) -> bytes:
+def pack_steps(steps: Iterable[ChangeStep]) -> bytes:
     parts: list[bytes] = []
     for time_ms, revision, is_whole, edits in steps:
         parts.append(_STEP.pack(time_ms, revision, is_whole, len(edits)))
@@ -77,7 +77,7 @@ def pack_steps(steps: Iterable[Step]) -> bytes:
     return b"".join(parts)
 
 
-def unpack_steps(body: bytes) -> Iterator[Step]:
+def unpack_steps(body: bytes) -> Iterator[ChangeStep]:
     """The steps of a body whose checksum was right."""
     at = 0
     while at < len(body):
@@ -90,7 +90,7 @@ def unpack_steps(body: bytes) -> Iterator[Step]:
             value_at = key_at + key_bytes
             at = value_at + max(0, value_bytes)
             edits.append((BUCKETS[number], body[key_at:value_at], None if value_bytes < 0 else body[value_at:at]))
-        yield Step(time_ms, revision, is_whole, edits)
+        yield ChangeStep(time_ms, revision, is_whole, edits)
 
 
 def pack(header: Header, body: bytes) -> bytes:
@@ -108,7 +108,7 @@ def unpack(piece: bytes) -> tuple[Header, bytes]:
     line, _, body = content.partition(b"\n")
     try:
         given = json.loads(line)
-        given["position"] = Position(*(given["position"][name] for name in Position._fields))
+        given["position"] = HistoryPosition(*(given["position"][name] for name in HistoryPosition._fields))
         return Header(**{each.name: _frozen(given[each.name]) for each in fields(Header) if each.name in given}), body
     except (KeyError, TypeError) as error:
         raise ValueError("its first line is no header") from error

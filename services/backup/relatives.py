@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Set
 from typing import NamedTuple
 
-from quorate.backup.archive import Archive, BadFile, cluster_of
+from quorate.backup.archive import Archive, BadBackupFile, cluster_of
 from quorate.backup.pieces import Header
 from quorate.node.settings.config import DEFAULT_PEER_URL
 
@@ -20,7 +20,7 @@ class Relative(NamedTuple):
 
     name: str
     end: str  # the `Header.name` of that piece
-    head: Header | BadFile
+    head: Header | BadBackupFile
 
 
 def relatives(archive: Archive, cluster_id: int, urls: Set[str], restored_from: str = "") -> list[Relative]:
@@ -28,8 +28,8 @@ def relatives(archive: Archive, cluster_id: int, urls: Set[str], restored_from: 
     found = []
     for name in archive.histories():
         try:
-            head: Header | BadFile | None = archive.head(name)
-        except BadFile as error:
+            head: Header | BadBackupFile | None = archive.head(name)
+        except BadBackupFile as error:
             head = error
         is_related = cluster_of(name) == cluster_id or name == restored_from
         if isinstance(head, Header):

@@ -27,8 +27,8 @@ from quorate.consensus.peers.traffic import RoundTrips, traffic_json
 from quorate.consensus.peers.transport import ABSENT_RETRY_S, Peers, PeerSettings
 from quorate.consensus.raft.messages import NOBODY, InstallSnapshot
 from quorate.consensus.recovery.lost_log import PROBLEM as LOST_LOG
-from quorate.consensus.recovery.lost_log import Hooks, Stopped
-from quorate.consensus.recovery.replacement import Claim, claim_sender
+from quorate.consensus.recovery.lost_log import Hooks, StopRequested
+from quorate.consensus.recovery.replacement import ReplacementClaim, claim_sender
 from quorate.consensus.recovery.stand_in import StandIn
 from quorate.consensus.start import bootstrap, member_list, opening
 from quorate.consensus.start.bootstrap import Start
@@ -40,7 +40,7 @@ from quorate.node.process.lifecycle import OperatorError, StartAgain
 from quorate.node.settings import flags
 from quorate.node.settings.config import Config
 from quorate.node.tls import contexts, policy
-from quorate.node.tls.policy import TlsFiles
+from quorate.node.tls.policy import TlsSettings
 from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
@@ -56,7 +56,7 @@ LISTEN_S: Final = 2 * ABSENT_RETRY_S  # before a sole voter elects itself, other
 BACKLOG_S: Final = 0.05  # to read the hellos that arrived while the log was opened
 
 
-class Process:
+class ConsensusProcess:
     """The member, its connections with peers, and its metrics."""
 
     def __init__(
@@ -123,7 +123,7 @@ async def main(config: Config) -> None:
     config.run_path.mkdir(mode=0o700, parents=True, exist_ok=True)
     endpoint = Endpoint(config.run_path, Address(Part.CONSENSUS))
     settings = peer_settings(config, start, files, server_context, client_context)
-    process = Process(config, start, endpoint, settings, listeners, expiry)
+    process = ConsensusProcess(config, start, endpoint, settings, listeners, expiry)
     driver = process.member.driver
     driver.start(config.api_workers, hasten=False)
     if start.is_new or config.initial_election_tick_advance:
@@ -153,14 +153,14 @@ async def open_log(config: Config, client_context: Contexts, stop: asyncio.Event
     loop = asyncio.get_running_loop()
     stand_in = StandIn(loop, config.run_path, config.api_workers, LOST_LOG)
 
-    def on_wait(claim: Claim) -> None:
+    def on_wait(claim: ReplacementClaim) -> None:
         loop.call_soon_threadsafe(stand_in.begin, claim.cluster_id, claim.lost_id)
 
     hooks = Hooks(claim_sender(client_context), stop.is_set, on_wait)
     terms = random.randint(1, TERMS_APART_MAX)  # noqa: S311 - no secret
     try:
         return await asyncio.to_thread(opening.open_log, config, fetch, segment_bytes, hooks, terms)
-    except Stopped:
+    except StopRequested:
         return None
     finally:
         stand_in.end()
@@ -196,7 +196,7 @@ async def resign(driver: Driver) -> None:
     log.info("leadership transfer finished", leader=f"{core.leader_id:x}")
 
 
-def expiry_of(files: TlsFiles) -> Expiry | None:
+def expiry_of(files: TlsSettings) -> Expiry | None:
     """Metrics on the expiry of the peer certificates; None without certificates, to avoid loading the libraries."""
     if not files.enabled:
         return None
@@ -216,7 +216,7 @@ def is_encrypted(url: str, context: ssl.SSLContext | None) -> bool:
 
 
 def peer_settings(
-    config: Config, start: Start, files: TlsFiles, server_context: ssl.SSLContext | None, client_context: Contexts
+    config: Config, start: Start, files: TlsSettings, server_context: ssl.SSLContext | None, client_context: Contexts
 ) -> PeerSettings:
     """The settings for connections with other members."""
     return PeerSettings(
@@ -230,7 +230,7 @@ def peer_settings(
     )
 
 
-def peer_contexts(files: TlsFiles) -> tuple[ssl.SSLContext | None, Contexts]:
+def peer_contexts(files: TlsSettings) -> tuple[ssl.SSLContext | None, Contexts]:
     """The TLS contexts of the peer port (None without certificates) and of outgoing connections."""
     dialling = contexts.DialContexts(files).context
     if not files.enabled:

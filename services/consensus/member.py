@@ -6,18 +6,18 @@ import random
 from collections.abc import Callable, MutableSequence
 from typing import NamedTuple
 
-from quorate.consensus.cluster.attributes import AttributePublisher, Gate
+from quorate.consensus.cluster.attributes import AttributePublisher, LevelWatch
 from quorate.consensus.cluster.calls import ClusterCalls, Reports
 from quorate.consensus.cluster.handover import Facts, Fitness, Resignation
 from quorate.consensus.cluster.inquiries import Inquiries
 from quorate.consensus.cluster.workers import Workers
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Network, Times
-from quorate.consensus.loop.rivals import Origin
+from quorate.consensus.loop.rivals import HistoryStart
 from quorate.consensus.loop.storage_stream import Disk
 from quorate.consensus.members.membership import KnownMembers
 from quorate.consensus.members.rules import Rules
-from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage
+from quorate.consensus.peers.frames import CallReply, ConditionMessage, ForwardedCall
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.log import ALL_BYTES
 from quorate.consensus.raft.messages import RaftConfig
@@ -80,7 +80,7 @@ class LocalMember:
         directory = start.wal.directory
         is_recovering = (directory / lost_log.MARK).exists()
         is_founded = start.is_new and not config.roster  # a roster's founder has asked the others, and has a new id
-        origin = Origin(start.begins_history, is_founded, config.database_path.with_name(RESTORED_FROM).exists())
+        origin = HistoryStart(start.begins_history, is_founded, config.database_path.with_name(RESTORED_FROM).exists())
         files = start.wal, start.meta, start.meta_files, config.database_path.parent
         disk = Disk(*files, start.is_new, is_recovering, origin, host.delivered)
         times = Times(config.heartbeat_interval / 1000, config.election_timeout / 1000)
@@ -91,7 +91,7 @@ class LocalMember:
         replica, stream = driver.replica, driver.stream
         rules = Rules(config.strict_reconfig_check, config.max_learners)
         reports = Reports(lambda: stream.applied_index, self._problems, host.traffic, driver.snapshots.send)
-        self.gate = Gate(replica)
+        self.gate = LevelWatch(replica)
         self.calls = ClusterCalls(replica, rules, self.gate, driver.reads, driver.direct_reads, reports)
         self._workers = Workers(replica, endpoint)
         self.inquiries = Inquiries(loop, replica, stream.channel, self.calls.perform, driver.membership_currency)
@@ -118,10 +118,10 @@ class LocalMember:
             case _:
                 raise AssertionError(f"message {kind} is not for consensus")
 
-    def on_peer_message(self, message: Call | CallReply | ConditionMessage) -> None:
-        if isinstance(message, Call) and message.op == ClusterOp.CLIENTS:
+    def on_peer_message(self, message: ForwardedCall | CallReply | ConditionMessage) -> None:
+        if isinstance(message, ForwardedCall) and message.op == ClusterOp.CLIENTS:
             self._workers.deliver(message.from_id, message.body)
-        elif isinstance(message, Call | CallReply):
+        elif isinstance(message, ForwardedCall | CallReply):
             self.calls.on_peer_call(message)
         else:
             self._resignation.receive(message, system.clock.monotonic())

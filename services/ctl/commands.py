@@ -30,7 +30,7 @@ OF_V2: Final = {  # commands of etcdctl for the v2 API, and of other programs ->
 }
 
 
-class _ShortHelp(cobra.Command):
+class _ShortHelp(cobra.CobraCommand):
     """Help without the twenty global flags, which `options` lists."""
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -200,7 +200,7 @@ class LazyGroup(CommandGroup):
                 formatter.write_dl([(name, about) for name, (_path, about) in commands.items()], col_max=14)
 
 
-class FileCommand(cobra.Command):
+class FileCommand(cobra.CobraCommand):
     """A command of `quorateutl`, with its global flags."""
 
     def __init__(self, *names: Any, **rest: Any) -> None:

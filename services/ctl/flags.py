@@ -11,13 +11,13 @@ from typing import Any, Final
 import click
 
 from quorate.ctl import go_text
-from quorate.node.settings.cobra import Value
+from quorate.node.settings.cobra import FlagValue
 
 Given = dict[str, Any]  # the global flags that were given on the command line
 
-INT: Final = Value("int", lambda text: go_text.parse_int(text, 0))
-UINT: Final = Value("uint", lambda text: go_text.parse_int(text, 0, signed=False))
-DURATION: Final = Value("duration", go_text.parse_duration)
+INT: Final = FlagValue("int", lambda text: go_text.parse_int(text, 0))
+UINT: Final = FlagValue("uint", lambda text: go_text.parse_int(text, 0, signed=False))
+DURATION: Final = FlagValue("duration", go_text.parse_duration)
 
 _MEANT_AS_TIME: Final = re.compile(r"\d[:/-]\d|\S \S|day$")
 
@@ -68,14 +68,14 @@ def number(*names: str, default: int = 0, help: str = "") -> click.Option:  # no
 
 def revision(name: str, help: str, is_start: bool = False) -> click.Option:  # noqa: A002 - as click has it
     """A flag that takes a revision or a time."""
-    kind = Value("revision", partial(revision_or_time, is_start=is_start))
+    kind = FlagValue("revision", partial(revision_or_time, is_start=is_start))
     return click.Option([name], default=0, type=kind, help=f"{help}; or a time")
 
 
 def rev_and_at(help: str, is_start: bool = False) -> tuple[click.Option, click.Option]:  # noqa: A002 - as click has it
     """`--rev`, and `--at`, which takes only a time. A command gets both as `rev`."""
     effect = "Begin with the changes after" if is_start else "Use the state at"
-    kind = Value("time", partial(Time, is_start=is_start))
+    kind = FlagValue("time", partial(Time, is_start=is_start))
     at = click.Option(["--at"], type=kind, help=f"{effect} a time, such as 10m, 14:05 or 'yesterday 14:05'")
     return revision("--rev", help, is_start), at
 

@@ -26,7 +26,7 @@ FIRST_S: Final = 10.0  # a member loads the code behind /v1 at the first request
 NOT_THERE: Final = "this server has no /v1 for that: it is etcd, or an older Quorate"
 
 
-class Rest:
+class RestClient:
     """Sends requests to the first endpoint that answers; Failure if the request is rejected.
 
     An output format that the answer cannot have is refused here, before the command changes anything.

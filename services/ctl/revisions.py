@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from quorate.ctl import go_text
 from quorate.ctl.failures import bad_arguments
-from quorate.ctl.rest_calls import Rest
+from quorate.ctl.rest_calls import RestClient
 from quorate.ctl.settings import Settings
 from quorate.node import times
 
@@ -31,7 +31,7 @@ def at_time(settings: Settings, text: str) -> int:
     except times.BadTime as reason:
         raise bad_arguments(str(reason)) from None
     wanted = text if times.is_relative(text) else typed.astimezone(UTC).isoformat()
-    answer = Rest(replace(settings, write_out="json")).get("/revision", at=wanted)
+    answer = RestClient(replace(settings, write_out="json")).get("/revision", at=wanted)
     instant = datetime.fromisoformat(answer["time"]).astimezone(None if times.is_relative(text) else typed.tzinfo)
     print(f"{times.describe(instant)} is revision {answer['revision']}.", file=sys.stderr)
     return int(answer["revision"])

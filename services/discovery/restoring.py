@@ -67,7 +67,7 @@ log = logs.named("restore")
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class NewestState:
     """The newest state at the target."""
 
     piece: str  # or NOTHING
@@ -113,7 +113,7 @@ def quiet_s(config: Config) -> float:
     return min(QUIET_S_MAX, (IDLE_INTERVALS + 1) * config.backup_interval / 1000)
 
 
-def find(archive: Archive, config: Config, cluster_id: int) -> Found:
+def find(archive: Archive, config: Config, cluster_id: int) -> NewestState:
     """The state to restore for these flags. OperatorError if that would be a guess; OSError."""
     urls = {*config.initial_advertise_peer_urls, *relatives.urls_of(config.initial_members.values())}
     found = relatives.relatives(archive, cluster_id, urls)
@@ -124,7 +124,7 @@ def find(archive: Archive, config: Config, cluster_id: int) -> Found:
         if len(found) < len(list(filter(archive.end, archive.histories()))):
             cure = f"{BY_HAND}, or start a new cluster once without the flag"
             raise OperatorError(f"the place has backups, but none of the cluster {cluster_id:x} or its members: {cure}")
-        return Found(NOTHING)
+        return NewestState(NOTHING)
     if not isinstance(head := current[0].head, Header):
         raise OperatorError(str(head))
     if not head.peers and head.member not in config.initial_members:  # release 0.3.0 lists no members
@@ -134,7 +134,7 @@ def find(archive: Archive, config: Config, cluster_id: int) -> Found:
     own = {*config.initial_advertise_peer_urls, *config.initial_members.get(config.name, ())}
     has_left = bool(head.peers) and relatives.urls_of(head.peers).isdisjoint(own)
     is_founder = (cluster_of(head.history) == cluster_id or has_all) and not has_left
-    return Found(segment.last.name, (*head.peers, *segment.last.peers), is_founder)
+    return NewestState(segment.last.name, (*head.peers, *segment.last.peers), is_founder)
 
 
 class _Start:
@@ -153,10 +153,10 @@ class _Start:
         self._port.offers |= dict.fromkeys(relatives.urls_of(self._founders), "")
         waits = Reasons(log, "waiting before the restore; if members are lost for good, use `quorateutl restore`")
         self._note = waits.note
-        self._search: Future[Found] | None = None
+        self._search: Future[NewestState] | None = None
         self._searched_at = self._found_at = -inf  # of the last search that ended, and of the first with its result
         self._began_at = -inf  # of the newest search
-        self._found: Found | BaseException | None = None
+        self._found: NewestState | BaseException | None = None
 
     def close(self) -> None:
         self._port.close()
@@ -167,7 +167,7 @@ class _Start:
         """
         while True:
             found = self._look()
-            peers = found.peers if isinstance(found, Found) else ()
+            peers = found.peers if isinstance(found, NewestState) else ()
             running, silent = _ask(self._port, {*self._founders, *(each for each in peers if not self._is_own(each))})
             if any(map(self._agrees, running)):  # it has started on the same offer
                 return None
@@ -187,7 +187,7 @@ class _Start:
                 self._advance(found)
             system.clock.sleep(ROUND_S)
 
-    def _look(self) -> Found | BaseException | None:
+    def _look(self) -> NewestState | BaseException | None:
         """The result of the last search at the target. The next one runs in the background."""
         now = system.clock.monotonic()
         if self._search is not None and self._search.done():
@@ -200,13 +200,13 @@ class _Start:
             self._began_at = now
         return self._found
 
-    def _is_ready(self, found: Found | BaseException | None) -> bool:
-        is_offered = isinstance(found, Found) and self._port.offer == self._offer(found)
+    def _is_ready(self, found: NewestState | BaseException | None) -> bool:
+        is_offered = isinstance(found, NewestState) and self._port.offer == self._offer(found)
         others = [urls for urls in self._founders if not self._agrees(urls)]
         is_majority = 2 * len(others) <= len(self._founders)
         return is_offered and is_majority and all(self._port.offers[urls[0]] == JOINS for urls in others)
 
-    def _advance(self, found: Found) -> None:
+    def _advance(self, found: NewestState) -> None:
         """Take the next step of a member whose peers all lack data."""
         unchanged_s = quiet_s(self._config)
         if not found.is_founder:
@@ -224,7 +224,7 @@ class _Start:
                 raise OperatorError(f"the members see different histories, so --backup-to is not shared: {BY_HAND}")
             self._note(f"this member offers {self._port.offer}, and others offer {', '.join(sorted(others))}")
 
-    def _offer(self, found: Found) -> str:
+    def _offer(self, found: NewestState) -> str:
         return f"{found.piece} for the cluster {self._cluster_id:x}"
 
     def _is_own(self, peer: Urls) -> bool:
@@ -236,7 +236,7 @@ class _Start:
     def _offers(self, peer: Urls, offer: str) -> bool:
         return any(self._port.offers.get(url) == offer for url in peer)
 
-    def _prepare(self, found: Found) -> None:
+    def _prepare(self, found: NewestState) -> None:
         self._port.offer, self.restoration = "", None
         directory.clear_draft(self._config)
         if found.piece != NOTHING:

@@ -32,7 +32,7 @@ DESCRIPTOR_SHARE: Final = 0.9
 
 
 @dataclass(frozen=True, slots=True)
-class Condition:
+class MemberCondition:
     """Everything that a node knows about itself."""
 
     status: rpc.StatusResponse
@@ -110,7 +110,7 @@ ERRORS: Final = (
 )
 
 
-def examine(condition: Condition, further: Iterable[Finding] = ()) -> list[Finding]:
+def examine(condition: MemberCondition, further: Iterable[Finding] = ()) -> list[Finding]:
     """All findings. The first is the verdict: the worst fault, or that there is none."""
     members = condition.members
     found = [*_processes(condition), *_errors(condition), *_service(condition), *_peers(condition), *_disk(condition)]
@@ -158,7 +158,7 @@ def certificates(samples: Samples) -> Iterator[Finding]:
                 )
 
 
-def _errors(condition: Condition) -> Iterator[Finding]:
+def _errors(condition: MemberCondition) -> Iterator[Finding]:
     for error in condition.status.errors:
         if error == errors.NO_LEADER.text and not condition.status.leader:
             continue  # `_service` reports it
@@ -173,7 +173,7 @@ def _errors(condition: Condition) -> Iterator[Finding]:
             yield Finding(rule.level, rule.type, rule.text.format(**facts), facts)
 
 
-def _processes(condition: Condition) -> Iterator[Finding]:
+def _processes(condition: MemberCondition) -> Iterator[Finding]:
     for program in condition.down:
         level = "warning" if program in scoreboard.OPTIONAL else "bad"
         yield Finding(level, "down", DOWN.format(process=program), {"process": program})
@@ -193,7 +193,7 @@ def _processes(condition: Condition) -> Iterator[Finding]:
         yield Finding("warning", "descriptors", text, {"percent": percent})
 
 
-def _service(condition: Condition) -> Iterator[Finding]:
+def _service(condition: MemberCondition) -> Iterator[Finding]:
     read_s = condition.read_s
     if not condition.status.leader:
         text = "there is no leader, so nothing can be written: are more than half of the members running?"
@@ -208,7 +208,7 @@ def _service(condition: Condition) -> Iterator[Finding]:
         yield Finding("note", "slow-reads", text, {"ms": round(1000 * read_s)})
 
 
-def _peers(condition: Condition) -> Iterator[Finding]:
+def _peers(condition: MemberCondition) -> Iterator[Finding]:
     lost = by_label(condition.samples, "etcd_network_disconnected_peers_total", "Remote")
     for member in condition.members:
         name, behind = name_of(member), member.get("entries_behind", 0)
@@ -230,7 +230,7 @@ def _peers(condition: Condition) -> Iterator[Finding]:
             yield Finding("note", "reconnects", text, {"member": name, "times": times})
 
 
-def _disk(condition: Condition) -> Iterator[Finding]:
+def _disk(condition: MemberCondition) -> Iterator[Finding]:
     status, disk_free = condition.status, condition.disk_free_bytes
     if disk_free is not None and disk_free < DISK_FULL_BYTES:
         yield Finding("bad", "disk-full", DISK_FULL)

@@ -44,7 +44,7 @@ class Outdated(Exception):
     """The file would overwrite or delete newer keys, and the caller has not decided about them."""
 
 
-class Overtaken(Exception):
+class KeyChanged(Exception):
     """A key was changed after the comparison."""
 
     def __init__(self, key: bytes) -> None:
@@ -91,7 +91,7 @@ class KeyWrite(NamedTuple):
 
 
 @dataclass(repr=False)  # asyncio.run formats the result of its task, which would double the memory
-class Plan:
+class ImportPlan:
     """The differences between a file and the store."""
 
     changes: list[KeyWrite] = field(default_factory=list)
@@ -112,9 +112,9 @@ class Plan:
         return self.written[0] - 1 if self.written else self.revision
 
 
-async def compare(keys: KeyStore, file: KeyFile, prune: bytes | None, leased: bool) -> Plan:
+async def compare(keys: KeyStore, file: KeyFile, prune: bytes | None, leased: bool) -> ImportPlan:
     """Compare a file with the store. Other keys below `prune` are to be deleted. Keys on leases count if `leased`."""
-    plan, missing = Plan(), dict(file.entries)
+    plan, missing = ImportPlan(), dict(file.entries)
 
     def note(key: bytes, entry: FileEntry | None, pair: KeyValue | None) -> None:
         if not leased and ((entry and entry.is_leased) or (pair and pair.lease)):
@@ -149,7 +149,7 @@ async def compare(keys: KeyStore, file: KeyFile, prune: bytes | None, leased: bo
     return plan
 
 
-async def changed_since(keys: KeyStore, plan: Plan, revision: int) -> tuple[list[KeyWrite], list[KeyWrite]]:
+async def changed_since(keys: KeyStore, plan: ImportPlan, revision: int) -> tuple[list[KeyWrite], list[KeyWrite]]:
     """The changes whose keys were written or deleted after a revision, and those for which a compaction hides it."""
     found = [change for change in plan.changes if change.mod_revision > revision]
     added = [change for change in plan.changes if not change.mod_revision and revision < plan.revision]
@@ -167,7 +167,7 @@ async def changed_since(keys: KeyStore, plan: Plan, revision: int) -> tuple[list
     return found, []
 
 
-async def review(keys: KeyStore, file: KeyFile, plan: Plan, newer: Newer | None) -> None:
+async def review(keys: KeyStore, file: KeyFile, plan: ImportPlan, newer: Newer | None) -> None:
     """Find the newer keys, drop their changes if they are to be kept, and warn of all that the file may not mean."""
     plan.warnings += file.warnings
     found, hidden = await changed_since(keys, plan, file.revision) if file.revision else ([], [])
@@ -193,7 +193,7 @@ async def review(keys: KeyStore, file: KeyFile, plan: Plan, newer: Newer | None)
     plan.warnings += [f"{sentence}: {_listed(named)}." for sentence, named in sentences.items() if named]
 
 
-def check_newer(plan: Plan, flag: str) -> None:
+def check_newer(plan: ImportPlan, flag: str) -> None:
     """Outdated if the plan loses a value that is newer than the file. `flag` is the caller's spelling of an option."""
     if lost := _lost(plan):
         cure = f"add `{flag % 'newer'}=keep` to import only the other keys, or `{flag % 'newer'}=overwrite`"
@@ -204,7 +204,7 @@ def check_newer(plan: Plan, flag: str) -> None:
         raise Outdated(f"these keys were written after the file was made: {_listed(lost)}; {cure}")
 
 
-def _lost(plan: Plan) -> list[KeyWrite]:
+def _lost(plan: ImportPlan) -> list[KeyWrite]:
     return [change for change in plan.changes if change.mod_revision and change.key in plan.newer]
 
 
@@ -233,7 +233,7 @@ async def dry_run(keys: KeyStore, all_batches: Sequence[list[KeyWrite]], has_use
             advance(1)
 
 
-async def write(keys: KeyStore, plan: Plan, all_batches: Sequence[list[KeyWrite]]) -> None:
+async def write(keys: KeyStore, plan: ImportPlan, all_batches: Sequence[list[KeyWrite]]) -> None:
     """Write all transactions. After Overtaken or any other error, the plan says how far the import came."""
     with keys.progress("Importing", len(plan.changes)) as advance:
         for batch in all_batches:
@@ -242,7 +242,7 @@ async def write(keys: KeyStore, plan: Plan, all_batches: Sequence[list[KeyWrite]
             if not answer.succeeded:
                 pairs, _ = await _stored(keys, batch, 0, keys_only=True)
                 now = {pair.key: pair.mod_revision for pair in pairs}
-                raise Overtaken(next((one for one in batch if now.get(one.key, 0) != one.mod_revision), batch[0]).key)
+                raise KeyChanged(next((one for one in batch if now.get(one.key, 0) != one.mod_revision), batch[0]).key)
             plan.written.append(answer.header.revision)
             plan.done += len(batch)
             advance(len(batch))

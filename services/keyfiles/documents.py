@@ -44,7 +44,7 @@ class BadFile(Exception):
         super().__init__(f"line {line}: {reason}")
 
 
-class Part(NamedTuple):
+class DocumentPart(NamedTuple):
     """A field of the top-level map, or an item of a list that is the whole document or such a field.
 
     A list is announced by a part with an empty list as its value. `name` is None if the document is a list.
@@ -58,7 +58,7 @@ class Part(NamedTuple):
     inner: tuple[Any, ...] = ()
 
 
-def parts(text: str, suffix: str) -> Iterator[Part]:
+def parts(text: str, suffix: str) -> Iterator[DocumentPart]:
     """The parts of a document. The suffix of the file's name decides the syntax, or else the first character."""
     if not text.strip():
         raise BadFile(1, "the file is empty")
@@ -100,11 +100,11 @@ def _unique(pairs: list[tuple[Any, Any]]) -> dict[Any, Any]:
     return found
 
 
-def _nested(line: int, path: tuple[Any, ...], inner: Iterator[Part]) -> Iterator[Part]:
+def _nested(line: int, path: tuple[Any, ...], inner: Iterator[DocumentPart]) -> Iterator[DocumentPart]:
     """The parts of a nested map, or the empty map as a value."""
     if len(path) > DEPTH_MAX:
         raise BadFile(line, "lists or maps are nested too deeply")
-    yield next(inner, Part(line, path[0], {}, inner=path[1:]))
+    yield next(inner, DocumentPart(line, path[0], {}, inner=path[1:]))
     yield from inner
 
 
@@ -118,7 +118,7 @@ class _Json:
         self._line_end = "\n" if "\n" in text else "\r"
         self._decoder = json.JSONDecoder(object_pairs_hook=_unique, parse_int=str, parse_float=str, parse_constant=str)
 
-    def parts(self) -> Iterator[Part]:
+    def parts(self) -> Iterator[DocumentPart]:
         if self._peek() == "[":
             yield from self._list(None)
         else:
@@ -127,7 +127,7 @@ class _Json:
         if self._peek():
             raise BadFile(self._here(), "more text follows the end of the JSON; import each document by itself")
 
-    def _fields(self, outer: tuple[str, ...]) -> Iterator[Part]:
+    def _fields(self, outer: tuple[str, ...]) -> Iterator[DocumentPart]:
         """The parts of a map whose brace has been read."""
         for line in self._members("}"):
             if self._peek() != '"':
@@ -140,13 +140,13 @@ class _Json:
                 self._position += 1
                 yield from _nested(line, path, self._fields(path))
             else:
-                yield Part(line, path[0], self._value(), inner=path[1:])
+                yield DocumentPart(line, path[0], self._value(), inner=path[1:])
 
-    def _list(self, name: str | None) -> Iterator[Part]:
-        yield Part(self._here(), name, [])
+    def _list(self, name: str | None) -> Iterator[DocumentPart]:
+        yield DocumentPart(self._here(), name, [])
         self._position += 1
         for line in self._members("]"):
-            yield Part(line, name, self._value(), is_item=True)
+            yield DocumentPart(line, name, self._value(), is_item=True)
 
     def _members(self, end: str) -> Iterator[int]:
         """Stop before each member of a list or map, with its line. The caller reads the member."""
@@ -216,7 +216,7 @@ class _Yaml:
         self._anchors: dict[str, Any] = {}
         self._nodes = 0  # of the value that is being read
 
-    def parts(self) -> Iterator[Part]:
+    def parts(self) -> Iterator[DocumentPart]:
         try:
             yield from self._documents()
         except yaml.MarkedYAMLError as error:
@@ -235,7 +235,7 @@ class _Yaml:
                     return BadFile(number + 1, cause)
         return BadFile(numbers[0] + 1 if numbers else 1, reason)
 
-    def _documents(self) -> Iterator[Part]:
+    def _documents(self) -> Iterator[DocumentPart]:
         has_content = False
         for number, event in enumerate(self._events):
             is_empty = not isinstance(event, yaml.NodeEvent) or (
@@ -257,7 +257,7 @@ class _Yaml:
         if not has_content:
             raise BadFile(1, "the file has no content")
 
-    def _fields(self, outer: tuple[Any, ...]) -> Iterator[Part]:
+    def _fields(self, outer: tuple[Any, ...]) -> Iterator[DocumentPart]:
         for first in self._members():
             path, start = (*outer, self._value(first)), next(self._events)
             if path[-1] == "<<" and not isinstance(start, yaml.ScalarEvent):
@@ -269,12 +269,12 @@ class _Yaml:
                     raise BadFile(_line(start), "this looks like a template: fill it in, or put the value in quotes")
                 yield from _nested(_line(first), path, self._fields(path))
             else:
-                yield Part(_line(first), path[0], self._value(start), inner=path[1:])
+                yield DocumentPart(_line(first), path[0], self._value(start), inner=path[1:])
 
-    def _list(self, name: Any, start: Any) -> Iterator[Part]:
-        yield Part(_line(start), name, [])
+    def _list(self, name: Any, start: Any) -> Iterator[DocumentPart]:
+        yield DocumentPart(_line(start), name, [])
         for first in self._members():
-            yield Part(_line(first), name, self._value(first), is_item=True)
+            yield DocumentPart(_line(first), name, self._value(first), is_item=True)
 
     def _members(self) -> Iterator[Any]:
         """The first event of each member, up to the end of the list or map."""

@@ -6,7 +6,7 @@ import shlex
 from collections import Counter
 from typing import Any, Final
 
-from quorate.keyfiles.changes import Plan
+from quorate.keyfiles.changes import ImportPlan
 from quorate.keyfiles.writing import field_of
 
 PROGRAM: Final = "quoratectl"
@@ -15,7 +15,7 @@ UNDO_KEYS_MAX: Final = 10_000  # the limits of one undo on a member
 UNDO_BYTES_MAX: Final = 256 << 20
 
 
-def answer(plan: Plan) -> dict[str, Any]:
+def answer(plan: ImportPlan) -> dict[str, Any]:
     """The fields that `import -w json` and /v1/import have in common."""
     kinds = Counter(change.kind for change in plan.changes)
     found: dict[str, Any] = {kind: kinds[kind] for kind in KINDS}
@@ -33,7 +33,7 @@ def answer(plan: Plan) -> dict[str, Any]:
     return found
 
 
-def differences(plan: Plan) -> list[dict[str, Any]]:
+def differences(plan: ImportPlan) -> list[dict[str, Any]]:
     """The list of a dry run."""
     return [
         {"change": change.kind, **field_of("key", change.key), **({"newer": True} if change.key in plan.newer else {})}
@@ -41,18 +41,18 @@ def differences(plan: Plan) -> list[dict[str, Any]]:
     ]
 
 
-def is_one_revision(plan: Plan) -> bool:
+def is_one_revision(plan: ImportPlan) -> bool:
     """Whether the undo of a single revision takes the import back, and nothing else."""
     return len(plan.written) == 1 and not plan.replaces_leased
 
 
-def interruption(plan: Plan, is_unknown: bool) -> str:
+def interruption(plan: ImportPlan, is_unknown: bool) -> str:
     """Says how far a failed import came. `is_unknown`: its last transaction may have been written."""
     done = f"{'At least ' * is_unknown}{plan.done} of {len(plan.changes)} changes were made"
     return f"{done}. Run the import again to complete it, or go back: {undo_command(plan)}"
 
 
-def undo_command(plan: Plan) -> str:
+def undo_command(plan: ImportPlan) -> str:
     """A command line that restores the common prefix of the changed keys to the state before the import."""
     revision = plan.revision_before
     first, last = min(change.key for change in plan.changes), max(change.key for change in plan.changes)

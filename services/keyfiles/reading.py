@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from quorate.keyfiles import documents
-from quorate.keyfiles.documents import BadFile, Part
+from quorate.keyfiles.documents import BadFile, DocumentPart
 from quorate.keyfiles.writing import FORMAT
 
 SHOWN_BYTES: Final = 80  # of a key or a field's name in a message
@@ -108,7 +108,7 @@ def steps(file: KeyFile, text: str, suffix: str = "") -> Iterator[int]:
 
     Yields the number of keys that the document has at least.
     """
-    head: list[Part] = []
+    head: list[DocumentPart] = []
     for part in documents.parts(text, suffix):
         yield max(len(file.entries), len(head))
         if not part.is_item:
@@ -132,7 +132,7 @@ def steps(file: KeyFile, text: str, suffix: str = "") -> Iterator[int]:
         _read_etcd_head(file, head)
     elif _is_one_entry(names):
         fields = {name: part.value for name, part in _named(head, V1_FIELDS).items()}
-        _add_any(file, Part(head[0].line, None, fields))
+        _add_any(file, DocumentPart(head[0].line, None, fields))
         if "mod_revision" not in names:
             cure = "To import keys that are named like its fields, list them below `keys`"
             file.warnings.append(f"The file is read as one entry, whose field `key` names the key. {cure}.")
@@ -159,7 +159,7 @@ def shown(key: bytes) -> str:
     )
 
 
-def _is_etcd_header(part: Part) -> bool:
+def _is_etcd_header(part: DocumentPart) -> bool:
     return part.name == "header" and (part.value == {} or part.inner in (("revision",), ("cluster_id",)))
 
 
@@ -169,7 +169,7 @@ def _is_one_entry(names: set[str]) -> bool:
     return not names.isdisjoint(("key", "key_base64")) and (is_plain or "mod_revision" in names)
 
 
-def _joined(part: Part) -> bytes:
+def _joined(part: DocumentPart) -> bytes:
     """The key of a value in nested maps. A slash at the edge of a name is not doubled."""
     key, *inner = (_bytes(part.line, "key", name) for name in (part.name, *part.inner))
     for name in inner:
@@ -177,7 +177,7 @@ def _joined(part: Part) -> bytes:
     return key
 
 
-def _add_any(file: KeyFile, part: Part) -> None:
+def _add_any(file: KeyFile, part: DocumentPart) -> None:
     """An entry outside `keys` and `kvs`. Its other fields show which program wrote it."""
     if isinstance(part.value, dict) and len(lower := {k.lower(): v for k, v in part.value.items()}) == len(part.value):
         part = part._replace(value=lower)
@@ -192,7 +192,7 @@ def _add_any(file: KeyFile, part: Part) -> None:
             file.unlabelled.append(key)
 
 
-def _add_own(file: KeyFile, part: Part) -> bytes:
+def _add_own(file: KeyFile, part: DocumentPart) -> bytes:
     """An entry of an export or of an answer of /v1. Returns its key."""
     is_answer = isinstance(part.value, dict) and "encoding" in part.value
     fields = _as_exported(part) if is_answer else _fields(part, OWN_FIELDS)
@@ -202,7 +202,7 @@ def _add_own(file: KeyFile, part: Part) -> bytes:
     return key
 
 
-def _as_exported(part: Part) -> dict[str, Any]:
+def _as_exported(part: DocumentPart) -> dict[str, Any]:
     """The fields of a pair of /v1, which repeats base64 in the plain field."""
     fields = {name: value for name, value in _fields(part, V1_FIELDS).items() if value is not None}
     if fields.get("encoding") not in ("text", "base64"):
@@ -217,7 +217,7 @@ def _as_exported(part: Part) -> dict[str, Any]:
     return fields
 
 
-def _add_of_etcd(file: KeyFile, part: Part) -> None:
+def _add_of_etcd(file: KeyFile, part: DocumentPart) -> None:
     fields = _fields(part, ETCD_FIELDS)
     key, value = _decoded(part.line, "key", fields.get("key")), _decoded(part.line, "value", fields.get("value", ""))
     if not file.warnings and _is_typed(fields.get("value"), value):  # a program may have stored just these bytes
@@ -229,7 +229,7 @@ def _add_of_etcd(file: KeyFile, part: Part) -> None:
         raise BadFile(part.line, 'the value is missing; was it made with --keys-only? Write "" for an empty one')
 
 
-def _add_of_consul(file: KeyFile, part: Part) -> None:
+def _add_of_consul(file: KeyFile, part: DocumentPart) -> None:
     fields = _fields(part, (*CONSUL_FIELDS, "value_base64", *CONSUL_API_FIELDS))
     if "value_base64" in fields:
         value = _either(part.line, fields, "value")
@@ -263,7 +263,7 @@ def _check_unlabelled(file: KeyFile) -> None:
                 raise BadFile(line, f"the value may be base64: {cure}")
 
 
-def _read_own_head(file: KeyFile, head: dict[str, Part], text: str) -> None:
+def _read_own_head(file: KeyFile, head: dict[str, DocumentPart], text: str) -> None:
     if "format" in head and head["format"].value != FORMAT:
         raise BadFile(head["format"].line, f"this version reads only the format {FORMAT}")
     if prefixes := [head[name] for name in ("prefix", "prefix_base64") if name in head]:
@@ -279,7 +279,7 @@ def _read_own_head(file: KeyFile, head: dict[str, Part], text: str) -> None:
     file.is_partial = _lacks_keys(file, head) or ("next" in head and head["next"].value is not None)
 
 
-def _read_etcd_head(file: KeyFile, parts: list[Part]) -> None:
+def _read_etcd_head(file: KeyFile, parts: list[DocumentPart]) -> None:
     head = _named([part for part in parts if part.name != "header"], ETCD_HEAD)
     for part in parts:
         if (part.name, *part.inner) == ("header", "revision"):
@@ -297,7 +297,7 @@ def _read_etcd_head(file: KeyFile, parts: list[Part]) -> None:
     file.is_partial = _lacks_keys(file, head) or values.get("more") == "true"
 
 
-def _lacks_keys(file: KeyFile, head: dict[str, Part]) -> bool:
+def _lacks_keys(file: KeyFile, head: dict[str, DocumentPart]) -> bool:
     return "count" in head and _number(head["count"].line, "count", head["count"].value) > len(file.entries)
 
 
@@ -310,8 +310,8 @@ def _number(line: int, name: str, value: object) -> int:
     return int(value)
 
 
-def _named(head: list[Part], known: tuple[str, ...]) -> dict[str, Part]:
-    found: dict[str, Part] = {}
+def _named(head: list[DocumentPart], known: tuple[str, ...]) -> dict[str, DocumentPart]:
+    found: dict[str, DocumentPart] = {}
     for part in head:
         _check_name(part.line, part.name, known)
         if part.inner:
@@ -321,7 +321,7 @@ def _named(head: list[Part], known: tuple[str, ...]) -> dict[str, Part]:
     return found
 
 
-def _fields(part: Part, known: tuple[str, ...]) -> dict[str, Any]:
+def _fields(part: DocumentPart, known: tuple[str, ...]) -> dict[str, Any]:
     if not isinstance(part.value, dict):
         raise BadFile(part.line, "an entry has to be a map with `key` and `value`")
     for name in part.value:

@@ -106,7 +106,7 @@ def named(name: str = "") -> Log:
     return Log(logging.getLogger(f"quorate.{name}" if name else "quorate"))
 
 
-class Sampler(logging.Filter):
+class RepeatLimiter(logging.Filter):
     """Limit equal lines: the first hundred in a second pass, then every hundredth. Lines of level panic and above all
     pass.
     """
@@ -190,7 +190,7 @@ def start(config: Config, service: str, outlets: Mapping[int, Stream] | None = N
     root.handlers.clear()
     for handler in handlers:
         handler.setFormatter(formatter)
-        handler.addFilter(Sampler())
+        handler.addFilter(RepeatLimiter())
         root.addHandler(handler)
     root.setLevel(logging.WARNING)
     logging.getLogger("quorate").setLevel(LEVELS[config.log_level])

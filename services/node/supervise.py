@@ -30,7 +30,7 @@ from typing import Any, Final
 
 from quorate.node import logs
 from quorate.node.launcher import exec_chain, run_directory
-from quorate.node.launcher.outlet import Outlet
+from quorate.node.launcher.outlet import LogOutlet
 from quorate.node.launcher.watchdog import Watchdog
 from quorate.node.places import (
     BACKUPS_VARIABLE,
@@ -72,7 +72,7 @@ class WakingPoller:
     Each turn also writes buffered output of the node and forwards readiness reports of the services.
     """
 
-    def __init__(self, poller: Any, outlets: list[Outlet], relay: Relay | None) -> None:
+    def __init__(self, poller: Any, outlets: list[LogOutlet], relay: Relay | None) -> None:
         self.timeout_s_max = 1.0
         self._outlets = outlets
         self._relay = relay
@@ -108,7 +108,7 @@ class NodeServices(Supervisor):  # type: ignore[misc]  # supervisor has no types
     options: Any
     process_groups: dict[str, Any]
 
-    def __init__(self, options: Any, run_path: Path, lock: int, outlets: list[Outlet]) -> None:
+    def __init__(self, options: Any, run_path: Path, lock: int, outlets: list[LogOutlet]) -> None:
         super().__init__(options)
         self.run_path = run_path
         self.lock = lock
@@ -216,7 +216,7 @@ def main() -> None:
     os.environ[SUPERVISOR_PID_VARIABLE] = str(os.getpid())
     config = SimpleNamespace(**json.loads(Path(os.environ[CONFIG_VARIABLE]).read_bytes()))
     run_path = Path(config.run_dir)
-    outlets = {number: Outlet(number) for number in (*logs.streams(config.log_outputs), ERROR_OUTPUT)}
+    outlets = {number: LogOutlet(number) for number in (*logs.streams(config.log_outputs), ERROR_OUTPUT)}
     logs.start(config, "node", outlets)
     lock = int(os.environ[RUN_LOCK_VARIABLE])
     try:
@@ -237,7 +237,7 @@ def main() -> None:
         signal.raise_signal(node.stopped_by)
 
 
-def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, Outlet]) -> NodeServices:
+def _run(config: SimpleNamespace, run_path: Path, lock: int, outlets: dict[int, LogOutlet]) -> NodeServices:
     """Run the services; returns the node when they have ended."""
     directory = os.open(run_path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     # So that systemd-tmpfiles never cleans it (tmpfiles.d(5)). It is locked already if it also holds the Raft log.

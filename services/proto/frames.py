@@ -124,16 +124,16 @@ def unpadded(payload: bytes) -> bytes:
 
 
 def is_http2(first: bytes) -> bool | None:
-    """Whether a connection that begins with these octets speaks HTTP/2. None while there are too few of them."""
+    """Whether a connection that begins with these bytes speaks HTTP/2. None while there are too few of them."""
     if len(first) < len(_PREFACE_START) and _PREFACE_START.startswith(first):
         return None
     return first.startswith(_PREFACE_START)
 
 
 def has_request(first: bytes) -> bool:
-    """Whether the first octets of an HTTP/2 connection, from the preface on, reach a HEADERS frame."""
+    """Whether the first bytes of an HTTP/2 connection, from the preface on, reach a HEADERS frame."""
     position = len(PREFACE)
-    while position + 3 < len(first):  # a frame begins with three octets of length and one of type
+    while position + 3 < len(first):  # a frame begins with three bytes of length and one of type
         if first[position + 3] == HEADERS:
             return True
         position += FRAME_HEADER_BYTES + int.from_bytes(first[position : position + 3], "big")

@@ -20,10 +20,10 @@ from quorate.node import logs
 from quorate.node.settings import cobra, flags, go_values
 from quorate.node.settings.config import CIPHER_SUITES, WORDS, Config
 from quorate.node.tls.contexts import VERSIONS
-from quorate.node.tls.policy import TlsFiles
+from quorate.node.tls.policy import TlsSettings
 from quorate.proxy import gateway
 from quorate.proxy.endpoints import BadEndpoint
-from quorate.proxy.gateway import Gateway
+from quorate.proxy.gateway import GatewaySettings
 from quorate.proxy.grpc import server
 from quorate.proxy.grpc.registration import Registration
 from quorate.proxy.grpc.server import GrpcProxy
@@ -31,12 +31,12 @@ from quorate.proxy.grpc.upstream import NamelessFiles
 
 KEEPALIVE_MIN_S: Final = 10.0  # of gRPC's clients
 KEEPALIVE_NEVER_S: Final = 365 * 86_400
-DURATION: Final = cobra.Value("duration", go_values.duration_ms)  # in whole milliseconds
-BOOLEAN: Final = cobra.Value("boolean", go_values.read_bool)
-LIST: Final = cobra.Value("list", partial(flags.read_value, WORDS))
+DURATION: Final = cobra.FlagValue("duration", go_values.duration_ms)  # in whole milliseconds
+BOOLEAN: Final = cobra.FlagValue("boolean", go_values.read_bool)
+LIST: Final = cobra.FlagValue("list", partial(flags.read_value, WORDS))
 
 
-def _flag(name: str, default: str | int, text: str, kind: cobra.Value | None = None) -> click.Option:
+def _flag(name: str, default: str | int, text: str, kind: cobra.FlagValue | None = None) -> click.Option:
     """A flag of this kind, or of the type of its default. A boolean flag without a value means true."""
     if default is False:
         return click.Option([name], default="false", type=BOOLEAN, is_flag=False, flag_value="true", help=text)
@@ -72,7 +72,7 @@ GATEWAY: Final = (
 @gateway_group.command("start", params=[*GATEWAY])
 def start_gateway(endpoints: list[str], retry_delay: int, **rest: Any) -> None:
     """Forward connections to addresses that answer."""
-    settings = Gateway(endpoints=tuple(endpoints), retry_s=max(retry_delay, 1) / 1000, **rest)
+    settings = GatewaySettings(endpoints=tuple(endpoints), retry_s=max(retry_delay, 1) / 1000, **rest)
     _run("gateway", gateway.serve(settings))
 
 
@@ -201,7 +201,7 @@ def _check_tls(given: dict[str, Any]) -> None:
         raise ValueError("cipher suites cannot be configured when only TLS1.3 is enabled")
 
 
-def _listen_tls(given: dict[str, Any]) -> TlsFiles | None:
+def _listen_tls(given: dict[str, Any]) -> TlsSettings | None:
     cert_file, key_file, auto = given["cert_file"], given["key_file"], given["auto_tls"]
     if bool(cert_file) != bool(key_file):
         raise ValueError(f"KeyFile and CertFile must both be present[key: {key_file}, cert: {cert_file}]")
@@ -210,7 +210,7 @@ def _listen_tls(given: dict[str, Any]) -> TlsFiles | None:
     for suite in given["listen_cipher_suites"]:
         if suite not in CIPHER_SUITES:
             raise ValueError(f'unexpected TLS cipher suite "{suite}"')
-    return TlsFiles(
+    return TlsSettings(
         cert_file=cert_file,
         key_file=key_file,
         client_cert_file="",

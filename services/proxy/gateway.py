@@ -19,7 +19,7 @@ log = logs.named("gateway")
 
 
 @dataclass(frozen=True, slots=True)
-class Gateway:
+class GatewaySettings:
     """The settings of the gateway."""
 
     endpoints: tuple[str, ...]
@@ -43,7 +43,7 @@ class Gateway:
         return found or endpoints.given(self.endpoints)
 
 
-async def serve(gateway: Gateway) -> None:
+async def serve(gateway: GatewaySettings) -> None:
     """Forward connections until asked to stop; BadEndpoint or OSError if the gateway cannot start."""
     stop = lifecycle.stop_event()
     (listen,) = endpoints.given([gateway.listen_addr])

@@ -20,7 +20,7 @@ from quorate.storage.db import schema, snapshot
 from quorate.storage.db.database import DiskFull, detect_full_disk
 from quorate.storage.db.schema import DamagedDatabase, WrongFormat, means_damage
 from quorate.storage.machine.state import State
-from quorate.storage.service import Service
+from quorate.storage.service import StorageService
 from quorate.wire import system
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
@@ -87,7 +87,7 @@ def serve(config: Config, *, is_anew: bool) -> Path | None:
     state = opened(config, clock, log)
     log.info("opened the database", keys=len(state.store.index.live), revision=state.store.revision)
     endpoint = Endpoint(config.run_path, Address(Part.STORAGE))
-    service = Service(state, endpoint, config, clock, log, is_anew=is_anew)
+    service = StorageService(state, endpoint, config, clock, log, is_anew=is_anew)
     lifecycle.on_stop(service.stop)
     memory.release()
     try:

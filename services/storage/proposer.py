@@ -38,7 +38,7 @@ from quorate.wire.messages import (
     term_mark,
 )
 from quorate.wire.sockets import Channel
-from quorate.wire.v2 import Method, V2Request
+from quorate.wire.v2 import V2Method, V2Request
 
 LEASE_CHECK_S: Final = 0.5
 LEASES_AT_ONCE: Final = 500  # etcd's rate: a thousand expiries a second
@@ -132,7 +132,7 @@ class Proposer:
         """Keys of the v2 API expire at a time of day. So a proposal of a replaced leader does no harm."""
         time_ns = int(system.clock.time() * 1e9)
         if self._state.v2.expiry.first(time_ns) is not None and not self._state.alarms.is_corrupt:
-            commands.append(pack_command(Op.V2, V2Request(Method.SYNC, b"", time_ns=time_ns).pack()))
+            commands.append(pack_command(Op.V2, V2Request(V2Method.SYNC, b"", time_ns=time_ns).pack()))
 
     def _checkpoint_leases(self, now: float, commands: list[bytes]) -> None:
         if long_ones := self._state.lessor.checkpoints(now, CHECKPOINTS_AT_ONCE):

@@ -25,7 +25,7 @@ from quorate.storage.machine.state import State
 from quorate.storage.mvcc import ranges
 from quorate.storage.mvcc.ranges import KeyList
 from quorate.storage.reads.readers import range_buckets
-from quorate.storage.reads.scans import ChunkScan, Deferred, KeyScan, Page, Scan, Task
+from quorate.storage.reads.scans import ChunkScan, DeferredAnswer, KeyScan, LargePage, Scan, Task
 from quorate.wire import errors, system
 from quorate.wire.backups import unpack_order
 from quorate.wire.errors import CallFailed
@@ -55,11 +55,11 @@ class Compacting:
         self.revision = revision
 
 
-Answer = bytes | OutOfSpace | Deferred | Defragment | Compacting | Wait
+Answer = bytes | OutOfSpace | DeferredAnswer | Defragment | Compacting | Wait
 
 
 class ReadHandler:
-    """Answers chunks of reads. Results are in order; a Deferred stands in the place of a later answer."""
+    """Answers chunks of reads. Results are in order; a DeferredAnswer stands in the place of a later answer."""
 
     def __init__(self, state: State, commit: Callable[[], None] = lambda: None) -> None:
         """`commit` writes the pending rows, if it can do so without a wait."""
@@ -136,7 +136,7 @@ class ReadHandler:
                 results.append(answered(answer) if isinstance(answer, bytes) else answer)
         return results
 
-    def range(self, body: bytes) -> bytes | Deferred:
+    def range(self, body: bytes) -> bytes | DeferredAnswer:
         """Range. A request for one key without options, serializable or not, is read without a protobuf message."""
         key = plain_range_key(body)
         if key:
@@ -147,7 +147,7 @@ class ReadHandler:
             return header if record & TOMBSTONE else header + store.blob(record) + COUNT_OF_ONE
         return self._timed(self._range_message, body)
 
-    def _timed(self, range_: Callable[[bytes], bytes | Deferred], body: bytes) -> bytes | Deferred:
+    def _timed(self, range_: Callable[[bytes], bytes | DeferredAnswer], body: bytes) -> bytes | DeferredAnswer:
         """Answer a range and record how long it took. The readers record it for a deferred answer."""
         began = system.clock.perf_counter()
         try:
@@ -160,7 +160,7 @@ class ReadHandler:
             self.range_seconds.add(system.clock.perf_counter() - began)
         return answer
 
-    def _range_message(self, body: bytes) -> bytes | Deferred:
+    def _range_message(self, body: bytes) -> bytes | DeferredAnswer:
         request = rpc_pb2.RangeRequest.FromString(body)
         store = self._store
         revision = store.check_revision(request.revision)
@@ -174,17 +174,17 @@ class ReadHandler:
         ):
             return self._key_list(request, revision, header)
         if ranges.is_large(store, request, revision):
-            return Deferred(Scan(store, request, revision, header))
+            return DeferredAnswer(Scan(store, request, revision, header))
         selected = ranges.select(store, request, revision)
         try:
             fetch = ranges.fetch_inline(store)
             return b"".join(ranges.respond(request, selected.records, selected.count, header, fetch))
         except ranges.TooMuch:
             if ranges.is_plain(request) and not request.keys_only:
-                return Deferred(Page(store, request, revision, header, selected))
-            return Deferred(Scan(store, request, revision, header))
+                return DeferredAnswer(LargePage(store, request, revision, header, selected))
+            return DeferredAnswer(Scan(store, request, revision, header))
 
-    def _key_list(self, request: rpc_pb2.RangeRequest, revision: int, header: bytes) -> bytes | Deferred:
+    def _key_list(self, request: rpc_pb2.RangeRequest, revision: int, header: bytes) -> bytes | DeferredAnswer:
         store = self._store
         if not ranges.is_large(store, request, revision):
             keys = store.keys(request.key, request.range_end)
@@ -195,9 +195,9 @@ class ReadHandler:
                     list_.fill(ranges.fetch_inline(store)(list_.missing))
                     store.remember_rows(list_.learned)
                 return b"".join((header, *list_.pack(), integer_field(ranges.COUNT_TAG, len(keys))))
-        return Deferred(KeyScan(store, request, revision, header))
+        return DeferredAnswer(KeyScan(store, request, revision, header))
 
-    def range_chunk(self, body: bytes) -> bytes | Deferred:
+    def range_chunk(self, body: bytes) -> bytes | DeferredAnswer:
         """A part of a range for RangeStream."""
         request = rpc_pb2.RangeRequest.FromString(body)
         store = self._store
@@ -209,7 +209,7 @@ class ReadHandler:
                 selected = store.select(request.key, request.range_end, revision, request.limit + 1)
                 fetch = ranges.fetch_inline(store)
                 return ranges.chunk(request, selected.records, store.revision, header, fetch).pack()
-        return Deferred(ChunkScan(store, request, revision, header))
+        return DeferredAnswer(ChunkScan(store, request, revision, header))
 
     def txn(self, body: bytes) -> bytes:
         """A transaction of compares and ranges."""
@@ -324,7 +324,7 @@ class ReadHandler:
         """Defragment. Answered when no page is free."""
         return Defragment()
 
-    def backup(self, body: bytes) -> Deferred:
+    def backup(self, body: bytes) -> DeferredAnswer:
         """Snapshot. The answer is empty once a process sends the backup to the api worker's socket. Otherwise it is the
         reason for the failure.
         """
@@ -338,18 +338,18 @@ class ReadHandler:
                 return str(finding).encode()
             return b""
 
-        return Deferred(Task(max(0, self._store.compact_revision), work))
+        return DeferredAnswer(Task(max(0, self._store.compact_revision), work))
 
     def _note_damage(self, damage: str) -> None:
         self.damage = DamagedDatabase(damage)
 
-    def hash(self, _body: bytes) -> Deferred:
+    def hash(self, _body: bytes) -> DeferredAnswer:
         """Hash of the whole history table."""
         revision, hashes = self._store.revision, self._state.hashes
         header = self._headers.at(revision)
-        return Deferred(Task(0, lambda: header + integer_field(HASH_TAG, hashes.whole(revision))))
+        return DeferredAnswer(Task(0, lambda: header + integer_field(HASH_TAG, hashes.whole(revision))))
 
-    def hash_kv(self, body: bytes) -> Deferred:
+    def hash_kv(self, body: bytes) -> DeferredAnswer:
         """HashKV of the state at a revision."""
         request = rpc_pb2.HashKVRequest.FromString(body)
         store = self._store
@@ -362,10 +362,10 @@ class ReadHandler:
             response = rpc_pb2.HashKVResponse(hash=value, compact_revision=compact_revision, hash_revision=revision)
             return header + response.SerializeToString()
 
-        return Deferred(Task(max(0, compact_revision), work))
+        return DeferredAnswer(Task(max(0, compact_revision), work))
 
 
-class DirectReads:
+class DirectReadPermit:
     """Whether this member may answer linearizable reads without asking consensus. `consensus/loop/reads.py` has the
     reasons.
     """

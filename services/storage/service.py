@@ -33,7 +33,7 @@ from quorate.storage.metrics import StorageMetrics
 from quorate.storage.mvcc.compaction import Compaction
 from quorate.storage.mvcc.events import EventRead
 from quorate.storage.proposer import OwnRequests, Proposer
-from quorate.storage.read_requests import DirectReads, ReadHandler
+from quorate.storage.read_requests import DirectReadPermit, ReadHandler
 from quorate.storage.reads.readers import Readers
 from quorate.storage.reports import EventPublisher, PositionReports, WorkerReports
 from quorate.storage.snapshots import SnapshotRequests
@@ -50,12 +50,12 @@ from quorate.wire.messages import (
     STORAGE_POSITION,
     STORAGE_WORKER,
     YES,
+    AppliedKind,
     BadBatch,
-    EntryKind,
     Kind,
     Op,
     Part,
-    Role,
+    RoleReport,
     chunks_of,
     commands_of,
 )
@@ -100,7 +100,7 @@ class Poller:
         system.wake_ups.close(self._wake_up)
 
 
-class Service:
+class StorageService:
     """Storage on the node's ring. The caller opens and closes the state and the endpoint."""
 
     def __init__(
@@ -124,7 +124,7 @@ class Service:
         self._held: list[bytes] = []  # local reads that wait for it; the api workers limit their number
         self._held_probes: list[bytes] = []
         self._held_since = inf  # when the first read or probe was held
-        self._role: Role | None = None
+        self._role: RoleReport | None = None
         self._tokens_checked = state.now
 
         self._scrub = Scrub(state.database.path)
@@ -147,7 +147,7 @@ class Service:
         self.snapshots = SnapshotRequests(state, self.readers, self._consensus, log)
         self.background = Background(state, self.commits, self.readers, self.vacuum, self.compaction, self.answers)
         self._own_requests = OwnRequests(self.proposer, state.headers, endpoint.incarnation, self._consensus)
-        self._direct_reads = DirectReads(self._consensus)
+        self._direct_reads = DirectReadPermit(self._consensus)
         self._position = PositionReports(config.election_timeout / 1000)
         if self.vacuum.request_at_start(config.bootstrap_defrag_threshold_megabytes * MEBIBYTE):
             log.info("defragmenting after the start", size_bytes=state.database.size_bytes)
@@ -299,7 +299,7 @@ class Service:
                 case Kind.START:
                     self._start(body)
                 case Kind.ROLE:
-                    self._role = Role.unpack(body)
+                    self._role = RoleReport.unpack(body)
                     if not self._role.is_leader:
                         self._direct_reads.end()
                 case Kind.REFUSE:
@@ -380,7 +380,7 @@ class Service:
     def _apply(self, body: bytes) -> None:
         index, term, kind = ENTRY.unpack_from(body)
         marks = self.state.database.marks
-        if kind == EntryKind.ATTR and (version := cluster_version_in(body[ENTRY.size :])) is not None:
+        if kind == AppliedKind.ATTR and (version := cluster_version_in(body[ENTRY.size :])) is not None:
             self.applier.follow_cluster_version(version)  # also if it is applied already: START had an earlier one
         if index <= marks.applied_index:
             return
@@ -389,7 +389,7 @@ class Service:
         self.state.headers.reach_term(term)
         if index >= self.state.lineage.due_index:
             self.state.lineage.note(self.state.headers.cluster_id, index, body[ENTRY.size :], kind)
-        if kind == EntryKind.BATCH:
+        if kind == AppliedKind.BATCH:
             began = system.clock.perf_counter()
             try:
                 for chunk in chunks_of(body[ENTRY.size :]):
@@ -403,9 +403,9 @@ class Service:
                 self._log.error("an entry cannot be read to its end", index=index, reason=str(finding))
             if (took_s := system.clock.perf_counter() - began) > self._slow_apply_s:
                 self._log_slow(index, took_s, len(body))
-        elif kind == EntryKind.NOOP:  # the first entry of a leader
+        elif kind == AppliedKind.NOOP:  # the first entry of a leader
             self.state.lessor.extend(self.state.now, self._config.election_timeout / 1000)
-        elif kind == EntryKind.ATTR and levels.unpack(body[ENTRY.size :], index) is not None:
+        elif kind == AppliedKind.ATTR and levels.unpack(body[ENTRY.size :], index) is not None:
             for statement in schema.RAISE:
                 self.state.database.later(statement)
         marks.applied_index = index

@@ -52,7 +52,7 @@ class EtcdEntry(NamedTuple):
     written: int  # the number of its record
 
 
-class Mark(NamedTuple):
+class SnapshotRecord(NamedTuple):
     """The record of a snapshot that the member made or received."""
 
     index: int  # type: ignore[assignment]  # as above
@@ -71,13 +71,13 @@ class EtcdLog:
     vote: int = 0
     commit_index: int = 0
     entries: list[EtcdEntry] = field(default_factory=list)  # consecutive, up to the end of the log
-    marks: list[Mark] = field(default_factory=list)
+    marks: list[SnapshotRecord] = field(default_factory=list)
     is_torn: bool = False  # something other than zeros follows the last valid record
 
     @property
-    def snapshot(self) -> Mark:
+    def snapshot(self) -> SnapshotRecord:
         """The newest snapshot. A snapshot counts only once a state record has committed its index."""
-        return max((mark for mark in self.marks if mark.index <= self.commit_index), default=Mark(0, 0))
+        return max((mark for mark in self.marks if mark.index <= self.commit_index), default=SnapshotRecord(0, 0))
 
     def after(self, index: int) -> list[EtcdEntry]:
         """The entries with a higher index."""
@@ -117,7 +117,7 @@ def _note(log: EtcdLog, kind: int, found: dict[int, Any], written: int, applied_
         case RecordType.STATE:
             log.term, log.vote, log.commit_index = _number(found, 1), _number(found, 2), _number(found, 3)
         case RecordType.SNAPSHOT:
-            log.marks.append(Mark(_number(found, 1), _number(found, 2), _bytes(found, 3), written))
+            log.marks.append(SnapshotRecord(_number(found, 1), _number(found, 2), _bytes(found, 3), written))
         case RecordType.METADATA:
             ids = _number(found, 1), _number(found, 2)
             if log.member_id and ids != (log.member_id, log.cluster_id):

@@ -11,7 +11,7 @@ from quorate.consensus.members.membership import Member, Membership, Meta, json_
 from quorate.consensus.raft.messages import NOBODY, ConfState, Entry, HardState
 from quorate.node.settings.config import Config
 from quorate.storage.backup import etcd_reader
-from quorate.storage.backup.etcd_reader import Buckets
+from quorate.storage.backup.etcd_reader import EtcdBuckets
 from quorate.swap import etcd_log, v2_members
 from quorate.swap.etcd_log import NORMAL, DamagedEtcdLog, EtcdEntry, EtcdLog
 from quorate.swap.refusal import BY_FILE, REPLACE, RUN_ETCD, SwapRefused
@@ -89,7 +89,7 @@ def unapplied(log: EtcdLog, index: int, term: int) -> list[EtcdEntry]:
     return entries
 
 
-def _version(file: Buckets) -> tuple[int, ...]:
+def _version(file: EtcdBuckets) -> tuple[int, ...]:
     text = dict(file.items(b"cluster")).get(b"clusterVersion", b"0.0").decode()
     version = tuple(map(int, text.split(".")[:2]))
     if version > NEWEST:
@@ -97,7 +97,7 @@ def _version(file: Buckets) -> tuple[int, ...]:
     return version
 
 
-def _raft_conf(file: Buckets, log: EtcdLog, applied: list[EtcdEntry]) -> ConfState:
+def _raft_conf(file: EtcdBuckets, log: EtcdLog, applied: list[EtcdEntry]) -> ConfState:
     """The configuration by which etcd 3.5 counts votes. Its list of members may lack a promotion."""
     if log.snapshot.conf and all(entry.type == NORMAL for entry in applied):
         found = list(all_fields(log.snapshot.conf))
@@ -110,7 +110,7 @@ def _raft_conf(file: Buckets, log: EtcdLog, applied: list[EtcdEntry]) -> ConfSta
     return ConfState(tuple(sorted(voters)), tuple(sorted(outgoing)), tuple(sorted(learners)))
 
 
-def _membership(file: Buckets, log: EtcdLog, index: int, conf: ConfState | None) -> Membership:
+def _membership(file: EtcdBuckets, log: EtcdLog, index: int, conf: ConfState | None) -> Membership:
     """The members as of `index`. Without `conf`, the list of members decides who votes, as it does since etcd 3.6."""
     listed = [Member.from_json(json_object(value)) for _, value in file.items(b"members")]
     if conf is None:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from heapq import heapify, heappop, heappush
 from typing import Final
 
-from quorate.watch.catch_up import SLICE_BYTES_MAX, SLICE_REVISIONS_MAX, Batch, CatchUp, Cohort
+from quorate.watch.catch_up import SLICE_BYTES_MAX, SLICE_REVISIONS_MAX, CatchUp, Cohort, EventBatch
 from quorate.watch.groups import PREVIOUS, Fan, Group, GroupState, Worker, encoded
 from quorate.watch.ranges import Ranges
 from quorate.wire.messages import EVENTS, MAIN_SHIFT, main_revision
@@ -200,7 +200,7 @@ class Hub:
             changes = changes_of(body, EVENTS.size, count)
             if before < self.revision:
                 changes = [change for change in changes if main_revision(change[0]) > self.revision]
-            self._publish(Batch(self.revision, after, changes, with_previous, len(body)))
+            self._publish(EventBatch(self.revision, after, changes, with_previous, len(body)))
         self._wake_future()
 
     def answer(self, body: bytes) -> None:
@@ -254,7 +254,7 @@ class Hub:
 
     # --- publishing ------------------------------------------------------------------------------------------
 
-    def _publish(self, batch: Batch) -> None:
+    def _publish(self, batch: EventBatch) -> None:
         """Send a batch that follows directly on `revision` to all synced groups."""
         touched: list[Fan] = []
         shared = False
@@ -286,7 +286,7 @@ class Hub:
             self.catch_up.publish(batch)
         self.revision = batch.after
 
-    def _fan_out(self, touched: list[Fan], batch: Batch, shared: bool) -> None:
+    def _fan_out(self, touched: list[Fan], batch: EventBatch, shared: bool) -> None:
         """Send each fan its events. Events that several fans share cross to a worker once."""
         following = batch.after + 1
         alike: dict[tuple[Worker, tuple[int, ...]], list[Fan]] = {}
@@ -316,7 +316,7 @@ class Hub:
             for fan in fans:
                 fan.events = None
 
-    def _fall_behind(self, fan: Fan, batch: Batch) -> None:
+    def _fall_behind(self, fan: Fan, batch: EventBatch) -> None:
         """Remove the groups that cannot accept this batch from a fan."""
         worker = fan.worker
         is_ready = batch.with_previous or not fan.form & PREVIOUS
@@ -364,7 +364,7 @@ class Hub:
         if compact_revision:
             self._skip_gap(end)
         elif complete_revision > self.revision:
-            self._publish(Batch(self.revision, complete_revision, changes, self._gap_with_previous, size))
+            self._publish(EventBatch(self.revision, complete_revision, changes, self._gap_with_previous, size))
         self._wake_future()
         if self.revision < end:
             self._read_gap(end)

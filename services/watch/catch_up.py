@@ -30,7 +30,7 @@ SLICE_BYTES_MAX: Final = 1024 * 1024
 RECENT_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
-class Batch(NamedTuple):
+class EventBatch(NamedTuple):
     """Events that were published together."""
 
     before: int  # revision of the store before these events
@@ -107,7 +107,7 @@ class CatchUp:
         self._reads: dict[int, Cohort] = {}
         self._near_reading = False
         self._request_id = 0
-        self._recent: deque[Batch] = deque()
+        self._recent: deque[EventBatch] = deque()
         self._recent_bytes = 0
 
     @property
@@ -169,7 +169,7 @@ class CatchUp:
         self._forget_recent()
         return cohorts
 
-    def publish(self, batch: Batch) -> None:
+    def publish(self, batch: EventBatch) -> None:
         """Keep published events while cohorts read."""
         self._recent.append(batch)
         self._recent_bytes += batch.size

@@ -41,7 +41,7 @@ class WatchSettings(Protocol):
     def api_workers(self) -> int: ...
 
 
-class Service:
+class WatchProcess:
     """The watch service on the node's ring. The caller opens and closes the endpoint."""
 
     def __init__(self, endpoint: Endpoint, settings: WatchSettings, clock: Clock, log: Log) -> None:

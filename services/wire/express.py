@@ -137,7 +137,7 @@ class Inlet:
             return []
         try:
             return self._connection.feed(data) if data else None
-        except zmtp.ProtocolError as error:
+        except zmtp.ZmtpError as error:
             if self._connection.is_ready:
                 raise BrokenLink(f"a neighbour's frame is unreadable: {error}") from error
             return None
@@ -248,7 +248,7 @@ class Express:
     def _serve(self, outlet: Outlet, kinds: int) -> None:
         try:
             lives = outlet.on_event(kinds)
-        except zmtp.ProtocolError:
+        except zmtp.ZmtpError:
             lives = False
         if not lives:
             outlet.is_lost = True

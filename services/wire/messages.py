@@ -102,7 +102,7 @@ class Kind(IntEnum):
     RESULT_ROOM = 37  # RESULT_BYTES: storage may read this answer up to so many bytes from its beginning
 
 
-class EntryKind(IntEnum):
+class AppliedKind(IntEnum):
     """The kind of a Raft log entry, between the processes of a node. Storage executes BATCH; the other kinds only
     advance its applied index.
 
@@ -339,7 +339,7 @@ def _unpack_results(body: bytes) -> tuple[int, int, int, list[tuple[int, bytes]]
 
 # --- consensus and storage -------------------------------------------------------------------------------------------
 
-ENTRY: Final = Struct("<QQB")  # log index, term, EntryKind; the payload follows
+ENTRY: Final = Struct("<QQB")  # log index, term, AppliedKind; the payload follows
 START: Final = Struct(
     "<QQQQ"
 )  # cluster id, member id, index of the first ENTRY that follows, newest index known committed
@@ -387,7 +387,7 @@ class ClusterOp(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Role:
+class RoleReport:
     """The state of this member in its cluster, as consensus knows it."""
 
     cluster_id: int
@@ -404,7 +404,7 @@ class Role:
         return ROLE.pack(*astuple(self))
 
     @classmethod
-    def unpack(cls, body: bytes) -> Role:
+    def unpack(cls, body: bytes) -> RoleReport:
         cluster_id, member_id, term, leader_id, commit_index, *flags, level = ROLE.unpack_from(body)
         is_leader, is_learner, is_published = map(bool, flags)
         return cls(cluster_id, member_id, term, leader_id, commit_index, is_leader, is_learner, is_published, level)

@@ -18,7 +18,7 @@ KEYS: Final = b"/1"  # namespace of the keys of clients
 SECURITY: Final = b"/2"  # namespace of the users and roles of the v2 API
 
 
-class Method(IntEnum):
+class V2Method(IntEnum):
     """What a request does."""
 
     GET = 1  # reads what this member has applied
@@ -45,7 +45,7 @@ _REQUEST: Final = Struct("<BBqQQIII")  # method, flags, time, ttl, prev_index, l
 class V2Request(NamedTuple):
     """A request to the store."""
 
-    method: Method
+    method: V2Method
     path: bytes
     value: bytes = b""
     is_dir: bool = False
@@ -75,7 +75,7 @@ class V2Request(NamedTuple):
         if prev_at + prev_bytes != len(body):
             raise ValueError("a v2 request is not the sum of its fields")
         return cls(
-            Method(method),
+            V2Method(method),
             body[_REQUEST.size : value_at],
             body[value_at:prev_at],
             is_dir=bool(flags & _Flag.DIR),

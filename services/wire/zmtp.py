@@ -26,7 +26,7 @@ pack_header: Final = _LONG_HEADER.pack  # header of the message that follows: `p
 MESSAGE: Final = _LONG  # the long form is legal for every size
 
 
-class ProtocolError(ValueError):
+class ZmtpError(ValueError):
     """The other end speaks another protocol, or its socket type does not match ours."""
 
 
@@ -93,7 +93,7 @@ class ZmtpConnection:
                 self.is_ready = True
             return  # the specification says to ignore later commands
         if not self.is_ready or flags & _MORE:
-            raise ProtocolError("a message came before READY, or in parts")
+            raise ZmtpError("a message came before READY, or in parts")
         messages.append(body)
 
 
@@ -104,15 +104,15 @@ def _ready(socket_type: bytes) -> bytes:
 
 def _check_greeting(data: bytes) -> None:
     if data[0] != 0xFF or data[9] != 0x7F or data[10] < 3:  # signature, major version
-        raise ProtocolError("no greeting of ZMTP 3")
+        raise ZmtpError("no greeting of ZMTP 3")
     if data[_MECHANISM].rstrip(b"\0") != b"NULL":
-        raise ProtocolError("a security mechanism other than NULL")
+        raise ZmtpError("a security mechanism other than NULL")
 
 
 def _check_ready(body: bytes, socket_type: bytes) -> None:
     """Check the other end's socket type among the properties, whose names may be in any case."""
     if not body.startswith(b"\x05READY"):
-        raise ProtocolError("not READY but another command")
+        raise ZmtpError("not READY but another command")
     position = 6
     while position < len(body):
         name_end = position + 1 + body[position]
@@ -125,4 +125,4 @@ def _check_ready(body: bytes, socket_type: bytes) -> None:
             if body[value:position] != socket_type:
                 break
             return
-    raise ProtocolError("not the socket type that fits")
+    raise ZmtpError("not the socket type that fits")

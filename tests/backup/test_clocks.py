@@ -9,7 +9,7 @@ from quorate.backup.archive import Archive
 from quorate.backup.restore.choice import Unreachable
 from quorate.backup.shipping import duty
 from quorate.backup.shipping import verifier as verifier_module
-from quorate.backup.shipping.duty import Backlog, Duty
+from quorate.backup.shipping.duty import Duty, IndexTimes
 from quorate.backup.shipping.verifier import Verifier
 from tests.backup.world import write
 
@@ -82,7 +82,7 @@ def test_the_age_ignores_the_wall_clock_and_outlasts_a_restart_of_the_node(world
 
 def test_a_backlog_of_bounded_size_never_makes_a_change_younger(monkeypatch):
     monkeypatch.setattr(duty, "MARKS_MAX", 16)
-    backlog, dice, first_had, index = Backlog(0), random.Random(1), {}, 0
+    backlog, dice, first_had, index = IndexTimes(0), random.Random(1), {}, 0
     for now in range(1, 500):
         index += dice.randrange(3)
         backlog.note(index, now)

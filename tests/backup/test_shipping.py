@@ -13,7 +13,7 @@ from quorate.backup.shipping.shipper import BackupRefused
 from quorate.backup.shipping.timestamps import Timestamps
 from quorate.node.places import RESTORED_FROM
 from quorate.storage.backup import changes, restoration
-from quorate.storage.backup.changes import ChangeSource, Marks, Unreadable
+from quorate.storage.backup.changes import ChangeSource, Unreadable, Watermarks
 from quorate.storage.db import snapshot
 from tests.backup.world import content_of, write
 
@@ -293,7 +293,7 @@ def test_timestamps_are_merged_and_still_enclose_each_change(world, monkeypatch,
     for index in range(1, 100):
         seen.note_read(seen.now(), index - 1)
         world.clock.now += 1
-        made[index] = seen.note(Marks(index, index, -1)).time_ms
+        made[index] = seen.note(Watermarks(index, index, -1)).time_ms
     assert len(seen.after(0)) <= 8
     for index, time_ms in made.items():
         assert seen.after(index - 1)[0].since_ms < time_ms <= seen.after(index - 1)[0].time_ms
@@ -304,7 +304,7 @@ def test_timestamps_survive_a_restart_in_a_file_of_bounded_size(world, monkeypat
     seen = Timestamps(file := tmp_path / "seen", world.clock)
     for index in range(1, 50):
         world.clock.now += 1
-        seen.note(Marks(index, index, -1))
+        seen.note(Watermarks(index, index, -1))
         seen.forget(index - 3)
     file.write_bytes(file.read_bytes() + b"cut")
     assert [47, 48, 49] == [each.revision for each in seen.after(46)]

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from harness import seeds
-from quorate.backup.archive import Archive, BadFile, KeyMissing
+from quorate.backup.archive import Archive, BadBackupFile, KeyMissing
 from quorate.backup.catalog import HistoryCatalog
 from quorate.backup.restore import replay
 from quorate.backup.shipping import retention, timestamps, writer
-from quorate.backup.shipping.duty import Backlog, Duty
+from quorate.backup.shipping.duty import Duty, IndexTimes
 from tests.backup import simulation
 from tests.backup.simulation import Violation, simulate
 
@@ -23,7 +23,7 @@ def test_reports_are_true_and_restores_exact_under_all_faults(seed):
 
 
 def age_is_a_sign_of_life(patch):
-    patch.setattr(Backlog, "covered_at", lambda self, _index: self.checked_at)
+    patch.setattr(IndexTimes, "covered_at", lambda self, _index: self.checked_at)
 
 
 def nobody_takes_over(patch):
@@ -76,7 +76,7 @@ def an_encrypted_history_counts_as_damaged(patch):
         try:
             read(self, name, write)
         except KeyMissing as error:
-            raise BadFile(name, "is damaged") from error
+            raise BadBackupFile(name, "is damaged") from error
 
     patch.setattr(Archive, "read", unlocked)
 

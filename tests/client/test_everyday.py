@@ -81,8 +81,8 @@ def test_a_client_sees_only_its_namespace(client: Client) -> None:
         assert client.value("team/a") == b"1"
         assert [kv.key for kv in team.get_prefix("").kvs] == [b"a"]
         assert team.time_to_live(lease, keys=True).keys == [b"a"]
-    with team.lock("door", ttl_s=60) as hold, team.view("") as view:
-        assert client.get_prefix("team/door/", count_only=True).count == 1
+    with team.lock("api", ttl_s=60) as hold, team.view("") as view:
+        assert client.get_prefix("team/api/", count_only=True).count == 1
         assert team.commit(Txn().when(hold.guard()).then(txn.put("b", "2"))).succeeded
         assert view.wait_until(lambda view: view.get("b"), 20) == b"2"
     inner = team.namespace("deeper/")

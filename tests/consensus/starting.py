@@ -8,7 +8,7 @@ from quorate.consensus.members.membership import Member, Meta
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.node.settings.config import Config
 
 SEGMENT_BYTES = 128 * 1024
@@ -16,11 +16,11 @@ URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.2:1"
 TERM, VOTE, ENTRIES, SNAPSHOT = 5, 7, 10, 100
 
 
-def fetch(_url: str, _timeout: float) -> Known:
-    return Known(4711, [Member(1, (URL_A,), ""), Member(2, (URL_B,), "b")])
+def fetch(_url: str, _timeout: float) -> ReportedMembers:
+    return ReportedMembers(4711, [Member(1, (URL_A,), ""), Member(2, (URL_B,), "b")])
 
 
-def nobody(_url: str, _timeout: float) -> Known:
+def nobody(_url: str, _timeout: float) -> ReportedMembers:
     raise OSError("nobody there")
 
 

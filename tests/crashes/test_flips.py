@@ -26,9 +26,9 @@ from quorate.consensus.members.membership import Membership, Meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.recovery.lost_log import Hooks
-from quorate.consensus.recovery.replacement import Claim, Grant
+from quorate.consensus.recovery.replacement import Grant, ReplacementClaim
 from quorate.consensus.start import bootstrap
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.db import scrub
@@ -131,12 +131,12 @@ def check_healing(config: Config, membership: Membership) -> None:
     """Check that the member starts over under its new id, and that the damaged files are kept."""
     others = tuple(member for member in membership.members.values() if member.id != 1)
 
-    def ask(_url: str, claim: Claim) -> Grant:
+    def ask(_url: str, claim: ReplacementClaim) -> Grant:
         assert claim.lost_id in (0, 1)
         assert claim.cluster_id in (0, membership.cluster_id)
         return Grant(membership.cluster_id, FRESH_ID, True, others)
 
-    def nobody(_url: str, _timeout: float) -> Known:
+    def nobody(_url: str, _timeout: float) -> ReportedMembers:
         raise OSError
 
     start = bootstrap.start(config, nobody, SEGMENT_BYTES, Hooks(ask))

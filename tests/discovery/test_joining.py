@@ -10,7 +10,7 @@ import pytest
 
 from quorate.client import methods
 from quorate.client.errors import UNAVAILABLE, EtcdError
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.discovery import joining, promotion
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.node.settings import validation
@@ -36,11 +36,11 @@ class Model:
     def answers(self, member: rpc.Member) -> bool:
         return member.ID in self.running
 
-    def fetch(self, url: str, _timeout_s: float) -> Known:
+    def fetch(self, url: str, _timeout_s: float) -> ReportedMembers:
         number = next(one.ID for one in self.members.values() if url in one.peerURLs)
         if number not in self.running:
             raise OSError("connection refused")
-        return Known(1, [], 1, self.reached.get(number))
+        return ReportedMembers(1, [], 1, self.reached.get(number))
 
     async def call(self, method: object, request: Any) -> object:
         self._moment()

@@ -28,7 +28,7 @@ def member(name: str, **facts: object) -> dict[str, Any]:
 
 def found(status: dict[str, Any] | None = None, third: dict[str, Any] | None = None, **facts: Any) -> list[Finding]:
     members = [member("n1"), member("n2"), member("n3", **third or {})]
-    return rules.examine(rules.Condition(rpc.StatusResponse(**{"leader": 1, **(status or {})}), members, **facts))
+    return rules.examine(rules.MemberCondition(rpc.StatusResponse(**{"leader": 1, **(status or {})}), members, **facts))
 
 
 def error(text: str) -> dict[str, Any]:

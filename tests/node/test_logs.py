@@ -64,7 +64,7 @@ def test_console_format_is_tab_separated(capsys: pytest.CaptureFixture[str]) -> 
 
 
 def test_after_a_hundred_equal_lines_one_of_a_hundred_is_written(capsys: pytest.CaptureFixture[str]) -> None:
-    sampler = logs.Sampler()
+    sampler = logs.RepeatLimiter()
     record = logging.LogRecord("quorate", logging.INFO, "x.py", 1, "same", None, None)
     assert sum(sampler.filter(record) for _ in range(300)) == 102
 

@@ -9,7 +9,7 @@ from quorate.storage.machine.headers import OutOfSpace, failed
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
 from quorate.storage.read_requests import ReadHandler
-from quorate.storage.reads.scans import Deferred, Scan
+from quorate.storage.reads.scans import DeferredAnswer, Scan
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import Op, Origin, chunks_of, pack_chunk, pack_command
@@ -85,12 +85,12 @@ class Member:
         body = request if isinstance(request, bytes) else request.SerializeToString()
         (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [pack_command(op, body)]))
         (result,) = self.reads.chunk(chunk)
-        if isinstance(result, Deferred):
+        if isinstance(result, DeferredAnswer):
             return RESPONSES[op].FromString(self.finish(result))
         assert isinstance(result, bytes)
         return _response(op, result)
 
-    def finish(self, deferred: Deferred) -> bytes:
+    def finish(self, deferred: DeferredAnswer) -> bytes:
         """Do the work of the loop and of a reader thread."""
         if not isinstance(deferred.work, Scan):
             self.state.commit()

@@ -10,17 +10,17 @@ from harness import deadlines
 from quorate.node import logs
 from quorate.proto import rpc_pb2
 from quorate.storage.machine.state import State
-from quorate.storage.service import Service
+from quorate.storage.service import StorageService
 from quorate.wire import system
 from quorate.wire.messages import (
     ENTRY,
     START,
-    EntryKind,
+    AppliedKind,
     Kind,
     Op,
     Origin,
     Part,
-    Role,
+    RoleReport,
     pack_chunk,
     pack_command,
     unpack_results,
@@ -87,7 +87,7 @@ class Ring:
         )
         self.state = State(self.directory / "db", 2, 300_000, time.monotonic(), self.quota_bytes)
         self.endpoint = Endpoint(self.directory, Address(Part.STORAGE))
-        self.service = Service(self.state, self.endpoint, settings, system.clock, logs.named("storage"))
+        self.service = StorageService(self.state, self.endpoint, settings, system.clock, logs.named("storage"))
 
     def stop_storage(self) -> None:
         """Stop as in a crash: nothing more is written."""
@@ -104,7 +104,7 @@ class Ring:
 
     def start(self, leader: bool = True) -> None:
         self.consensus.channel.send(Kind.START, START.pack(CLUSTER_ID, MEMBER_ID, 1, self.index))
-        role = Role(CLUSTER_ID, MEMBER_ID, 5, MEMBER_ID if leader else 33, self.index, leader, False)
+        role = RoleReport(CLUSTER_ID, MEMBER_ID, 5, MEMBER_ID if leader else 33, self.index, leader, False)
         self.consensus.channel.send(Kind.ROLE, role.pack())
 
     def all_have_met(self) -> bool:
@@ -118,7 +118,7 @@ class Ring:
     def entry(self, *commands: bytes, number: int = 0, origin: Origin | None = None, index: int | None = None) -> None:
         self.index = self.index + 1 if index is None else index
         payload = pack_chunk(origin or self.origin, number, list(commands))
-        self.consensus.channel.send(Kind.ENTRY, ENTRY.pack(self.index, 5, EntryKind.BATCH), payload)
+        self.consensus.channel.send(Kind.ENTRY, ENTRY.pack(self.index, 5, AppliedKind.BATCH), payload)
 
     def read(self, *commands: bytes, number: int = 0, kind: Kind = Kind.READ) -> None:
         sender = self.consensus if kind is Kind.READ else self.api

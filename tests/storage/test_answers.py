@@ -11,7 +11,7 @@ from quorate.storage.db.upkeep import Vacuum
 from quorate.storage.reads import flows
 from quorate.storage.reads.flows import PART_BYTES, Flow
 from quorate.storage.reads.readers import Readers
-from quorate.storage.reads.scans import Deferred, Task
+from quorate.storage.reads.scans import DeferredAnswer, Task
 from quorate.storage.v2.events import Waits
 from quorate.wire import errors
 from quorate.wire.messages import (
@@ -93,7 +93,7 @@ def test_a_worker_that_takes_nothing_holds_up_the_large_answers_of_no_other() ->
     large = rpc_pb2.RangeResponse(count=1).SerializeToString() * LATE_BACKLOG_BYTES
     for number in range(4):
         origin = Origin(1, INCARNATION, number % 2)
-        answers.reply(origin, number, [Deferred(Task(0, lambda: large))])
+        answers.reply(origin, number, [DeferredAnswer(Task(0, lambda: large))])
     answers.send_late()
     assert ([0], [1]) == (stuck.numbers, other.numbers)
     other.taken()
@@ -109,7 +109,7 @@ def test_a_worker_that_takes_nothing_holds_up_the_large_answers_of_no_other() ->
 def test_a_small_answer_goes_between_the_parts_of_a_large_one(answers: Answers, worker: FakeChannel) -> None:
     pieces = [b"a" * 1000, b"b" * (5 * PART_BYTES), *[b"c" * 1000] * 1000]
     origin = Origin(1, INCARNATION, 0)
-    answers.reply(origin, 1, [Deferred(Task(0, cast(Any, lambda: pieces)))])
+    answers.reply(origin, 1, [DeferredAnswer(Task(0, cast(Any, lambda: pieces)))])
     answers.send_late()
     assert [FIRST_PART] == [marks for marks, _ in worker.parts]
     answers.reply(origin, 2, [pack_result(0, b"small")])
@@ -146,7 +146,7 @@ def test_the_rest_of_a_large_answer_is_dropped_when_its_worker_restarts(answers:
 
 def test_an_answer_is_sent_while_it_is_being_read(answers: Answers, worker: FakeChannel) -> None:
     flow = Flow()
-    answers.reply(Origin(1, INCARNATION, 0), 1, [Deferred(Task(0, cast(Any, lambda: flow)))])
+    answers.reply(Origin(1, INCARNATION, 0), 1, [DeferredAnswer(Task(0, cast(Any, lambda: flow)))])
     flow.add(b"a" * PART_BYTES)
     assert answers.is_late
     answers.send_late()
@@ -173,7 +173,7 @@ def test_the_last_bytes_of_a_paced_answer_are_its_last_part_before_the_reader_ha
 def test_an_answer_that_is_too_large_becomes_an_error(answers, worker, monkeypatch):
     monkeypatch.setattr(flows, "ANSWER_BYTES_MAX", 3 * PART_BYTES)
     pieces = [b"a" * PART_BYTES] * 4
-    answers.reply(Origin(1, INCARNATION, 0), 1, [Deferred(Task(0, cast(Any, lambda: pieces)))])
+    answers.reply(Origin(1, INCARNATION, 0), 1, [DeferredAnswer(Task(0, cast(Any, lambda: pieces)))])
     answers.send_late()
     ((_, _, _, [(error_id, text)]),) = map(unpack_results, worker.sent)
     assert errors.TOO_MANY_REQUESTS.id == error_id

@@ -112,7 +112,7 @@ def test_a_snapshot_without_disk_space_is_taken_later(ring: Ring, monkeypatch: p
     attempts: list[Database] = []
     take = snapshot.create
 
-    def full_at_first(database: Database) -> snapshot.Snapshot:
+    def full_at_first(database: Database) -> snapshot.SnapshotFile:
         attempts.append(database)
         if len(attempts) == 1:
             raise OSError("no space left on device")

@@ -24,7 +24,7 @@ from quorate.wire.messages import (
     ENTRY,
     START,
     STORAGE_HELLO,
-    EntryKind,
+    AppliedKind,
     Kind,
     Op,
     Origin,
@@ -114,7 +114,7 @@ class Process:
         self.api.endpoint.close()
 
     def _send(self, index: int) -> None:
-        self.consensus.channel.send(Kind.ENTRY, ENTRY.pack(index + 1, 3, EntryKind.BATCH), self.log[index])
+        self.consensus.channel.send(Kind.ENTRY, ENTRY.pack(index + 1, 3, AppliedKind.BATCH), self.log[index])
 
 
 @pytest.fixture

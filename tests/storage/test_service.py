@@ -25,12 +25,12 @@ from quorate.wire.messages import (
     RESULT_PART,
     STORAGE_HELLO,
     STORAGE_WORKER,
-    EntryKind,
+    AppliedKind,
     Kind,
     Op,
     Origin,
     Part,
-    Role,
+    RoleReport,
     chunks_of,
     commands_of,
     pack_chunk,
@@ -100,7 +100,7 @@ def test_a_member_that_waits_for_its_cluster_answers_only_probes(ring, monkeypat
     ring.index = 9  # only a majority could confirm the entries up to here
     if is_started:
         ring.start()
-    ring.consensus.channel.send(Kind.ROLE, Role(CLUSTER_ID, MEMBER_ID, 5, 0, 0, False, False).pack())
+    ring.consensus.channel.send(Kind.ROLE, RoleReport(CLUSTER_ID, MEMBER_ID, 5, 0, 0, False, False).pack())
     ring.until(lambda: ring.service._role)
     monkeypatch.setattr(service, "PROBES_WAIT_S", 0.0)
     key = rpc_pb2.RangeRequest(key=b"a").SerializeToString()
@@ -417,7 +417,7 @@ def test_the_first_entry_of_a_leader_extends_every_lease(ring: Ring) -> None:
     lease.deadline = 0.0
     ring.state.lessor._deadlines = [(0.0, 7)]
     ring.index += 1
-    ring.consensus.channel.send(Kind.ENTRY, ENTRY.pack(ring.index, 6, EntryKind.NOOP))
+    ring.consensus.channel.send(Kind.ENTRY, ENTRY.pack(ring.index, 6, AppliedKind.NOOP))
     ring.until(lambda: lease.deadline)
     assert 60 < lease.remaining(time.monotonic()) <= 61
 
@@ -425,7 +425,7 @@ def test_the_first_entry_of_a_leader_extends_every_lease(ring: Ring) -> None:
 def test_a_leader_ends_no_lease_before_it_has_applied_earlier_entries(ring: Ring) -> None:
     ring.entry(pack_command(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=7, TTL=60).SerializeToString()))
     ring.results()
-    role = Role(CLUSTER_ID, MEMBER_ID, 6, MEMBER_ID, ring.index, True, False)
+    role = RoleReport(CLUSTER_ID, MEMBER_ID, 6, MEMBER_ID, ring.index, True, False)
     ring.consensus.channel.send(Kind.ROLE, role.pack())
     ring.state.lessor._deadlines = [(0.0, 7)]
     ring.state.lessor.leases[7].deadline = 0.0
@@ -525,7 +525,7 @@ def test_the_leader_proposes_checks_and_compactions(ring: Ring) -> None:
 def test_the_rest_of_an_undecodable_entry_has_no_effect(ring: Ring) -> None:
     good = pack_chunk(ring.origin, 1, [put(b"a")])
     ring.index = 1
-    ring.consensus.channel.send(Kind.ENTRY, ENTRY.pack(1, 5, EntryKind.BATCH), good + good[:-1])
+    ring.consensus.channel.send(Kind.ENTRY, ENTRY.pack(1, 5, AppliedKind.BATCH), good + good[:-1])
     ring.entry(put(b"b"))
     ring.until(lambda: ring.state.database.marks.applied_index == 2)
     assert [b"a", b"b"] == list(ring.state.store.index.live)

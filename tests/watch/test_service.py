@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from harness import deadlines
-from quorate.api.calls.watches import Census, Interest, Response, Watches
+from quorate.api.calls.watches import Interest, Response, WatcherCounts, Watches
 from quorate.node import logs
 from quorate.proto import rpc_pb2
-from quorate.watch.service import Service
+from quorate.watch.service import WatchProcess
 from quorate.wire import system
 from quorate.wire.messages import EVENTS, Kind, Part
 from quorate.wire.sockets import Address, Channel, Endpoint
@@ -50,8 +50,8 @@ class Waiter:
     def on_progress(self, revision: int, by_client: bool) -> None:
         pass
 
-    def census(self) -> Census:
-        return Census()
+    def census(self) -> WatcherCounts:
+        return WatcherCounts()
 
 
 class Neighbours:
@@ -73,7 +73,7 @@ class Neighbours:
     def start_watch(self) -> None:
         self.watch_endpoint = Endpoint(self.run_directory, Address(Part.WATCH))
         settings = SimpleNamespace(api_workers=1)
-        self.service = Service(self.watch_endpoint, settings, system.clock, logs.named("watch"))
+        self.service = WatchProcess(self.watch_endpoint, settings, system.clock, logs.named("watch"))
 
     def restart_watch(self) -> None:
         self.watch_endpoint.close()

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.wire import messages
-from quorate.wire.messages import BadBatch, Op, Origin, Role, chunks_of, commands_of, pack_chunk, pack_command
+from quorate.wire.messages import BadBatch, Op, Origin, RoleReport, chunks_of, commands_of, pack_chunk, pack_command
 
 commands = st.lists(st.tuples(st.sampled_from(list(Op)), st.binary(max_size=20), st.binary(max_size=300)), max_size=20)
 
@@ -39,8 +39,8 @@ def test_results_come_back_in_order(number: int, first: int, results: list[tuple
 
 def test_a_role_survives_packing() -> None:
     for flags in product((False, True), repeat=3):
-        role = Role(2**64 - 1, 1, 5, 1, 77, *flags)
-        assert role == Role.unpack(role.pack())
+        role = RoleReport(2**64 - 1, 1, 5, 1, 77, *flags)
+        assert role == RoleReport.unpack(role.pack())
 
 
 def test_record_ids_are_ordered_by_revision_and_fit_a_signed_64_bit_integer() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from harness import seeds
 from quorate.wire import zmtp
-from quorate.wire.zmtp import MESSAGE, PULL, PUSH, ProtocolError, ZmtpConnection, pack_header
+from quorate.wire.zmtp import MESSAGE, PULL, PUSH, ZmtpConnection, ZmtpError, pack_header
 
 
 def framed(message: bytes) -> bytes:
@@ -70,7 +70,7 @@ def test_the_time_for_a_large_message_is_proportional_to_its_size() -> None:
     ],
 )
 def test_another_protocol_is_refused(opening: bytes, complaint: str) -> None:
-    with pytest.raises(ProtocolError, match=complaint):
+    with pytest.raises(ZmtpError, match=complaint):
         ZmtpConnection(PULL, PUSH).feed(opening)
 
 

@@ -46,11 +46,11 @@ def run(data: bytes) -> None:
         case 2:
             described = json.loads(Described(5, 1, 3, "ab" * 16, FOUNDED).pack())
             body = json.dumps(odd(octets, described)).encode()
-            said = _hello(SNAPSHOT) + frames.encode(node.cluster_id, frames.SnapshotMeta(*way, body))
+            said = _hello(SNAPSHOT) + frames.encode(node.cluster_id, frames.SnapshotStart(*way, body))
         case _:
             said = _hello(BULK)
             while not octets.is_empty:
-                call = frames.Call(*way, 1, octets.number(), octets.take(octets.number(2)))
+                call = frames.ForwardedCall(*way, 1, octets.number(), octets.take(octets.number(2)))
                 said += frames.encode(node.cluster_id, call)
     with node.peer() as connection, contextlib.suppress(ConnectionError):
         connection.sendall(said)

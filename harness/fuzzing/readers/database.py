@@ -24,9 +24,9 @@ from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, kv_pb2
 from quorate.storage.backup import importer, restoration
 from quorate.storage.backup.bbolt.reader import BboltError
-from quorate.storage.backup.importer import Record, Revisions, TimeToLive, Users
+from quorate.storage.backup.importer import AuthData, CompactRevisions, EtcdRecord, TimeToLive
 from quorate.storage.db import schema, scrub, snapshot
-from quorate.storage.db.schema import DamagedDatabase, means_damage, seal_of, sealed
+from quorate.storage.db.schema import DamagedDatabase, checksummed, history_crc, means_damage
 from quorate.storage.machine.lessor import RENEWED
 from quorate.storage.machine.state import State
 from quorate.storage.mvcc.compaction import Compaction
@@ -65,13 +65,15 @@ def _good() -> bytes:
     for main in range(2, 7):
         pair = kv_pb2.KeyValue(key=b"k%d" % (main % 3), value=b"v" * 20, lease=9, version=1)
         pair.create_revision = pair.mod_revision = main
-        records.append(Record(main, 0, main == 4, pair.SerializeToString()))
+        records.append(EtcdRecord(main, 0, main == 4, pair.SerializeToString()))
     user, role = auth_pb2.User(name=b"root", roles=["root"]), auth_pb2.Role(name=b"root")
-    importer.write(path, records, {9: TimeToLive(60, 60)}, Users(False, 3, [user], [role]), Revisions(3, 2))
+    importer.write(path, records, {9: TimeToLive(60, 60)}, AuthData(False, 3, [user], [role]), CompactRevisions(3, 2))
     with closing(schema.open_writer(path)) as connection:
         connection.execute("UPDATE state SET applied_index = ?, applied_term = 2", (APPLIED_INDEX,))
-        connection.execute("INSERT INTO renewal (leases, crc) VALUES (?, ?)", sealed((RENEWED.pack(5, 1) + bytes(8),)))
-        connection.execute("INSERT INTO alarm VALUES (?, ?, ?)", sealed((1, 5)))
+        connection.execute(
+            "INSERT INTO renewal (leases, crc) VALUES (?, ?)", checksummed((RENEWED.pack(5, 1) + bytes(8),))
+        )
+        connection.execute("INSERT INTO alarm VALUES (?, ?, ?)", checksummed((1, 5)))
         schema.seal(connection)
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         connection.execute("PRAGMA journal_mode = DELETE")
@@ -237,10 +239,10 @@ def _with_seal(table: str, row: list[Any]) -> tuple[Any, ...]:
     """The row with the checksum that its writer would have added."""
     match table:
         case "state":
-            return row[0], *sealed(tuple(row[1:-1]))
+            return row[0], *checksummed(tuple(row[1:-1]))
         case "renewal":
-            return row[0], *sealed((row[1],))
+            return row[0], *checksummed((row[1],))
         case "history":
-            return row[0], row[1], seal_of(row[0], row[1], row[4]), row[3], row[4]
+            return row[0], row[1], history_crc(row[0], row[1], row[4]), row[3], row[4]
         case _:
-            return sealed(tuple(row[:-1]))
+            return checksummed(tuple(row[:-1]))

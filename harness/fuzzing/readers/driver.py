@@ -19,7 +19,7 @@ from harness.fakes.neighbours import NoNetwork
 from harness.fuzzing import scratch
 from harness.fuzzing.octets import Octets, odd
 from harness.fuzzing.readers import raft as of_raft
-from quorate.consensus.cluster.attributes import AttributePublisher, Gate
+from quorate.consensus.cluster.attributes import AttributePublisher, LevelWatch
 from quorate.consensus.cluster.calls import ClusterCalls, Reports
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
@@ -161,7 +161,7 @@ class FuzzedMember:
         self.driver = driver = Driver(
             loop, endpoint, self.network, self, disk, core, KnownMembers(FOUNDED), Times(0.1, 1.0), 10
         )
-        gate = Gate(driver.replica)
+        gate = LevelWatch(driver.replica)
         reports = Reports(lambda: driver.stream.applied_index, list, str, driver.snapshots.send)
         rules = Rules(strict=True, learners_max=1)
         self.calls = ClusterCalls(driver.replica, rules, gate, driver.reads, driver.direct_reads, reports)
@@ -173,7 +173,7 @@ class FuzzedMember:
         self._say_hello(Address(Part.STORAGE), STORAGE_HELLO.pack(0, 0))
 
     def on_peer_message(self, message: PeerMessage) -> None:
-        if isinstance(message, frames.Call | frames.CallReply):
+        if isinstance(message, frames.ForwardedCall | frames.CallReply):
             self.calls.on_peer_call(message)
 
     def on_local_message(self, channel: object, kind: int, body: bytes) -> None:
@@ -340,7 +340,9 @@ def act(octets: Octets, member: FuzzedMember) -> None:
             member.turn()
         case 9:
             body = octets.choice((octets.some(), call_body(octets)))
-            member.receive(frames.Call(octets.choice((2, 3)), OWN, driver.core.term, 1, octets.number() % 14, body))
+            member.receive(
+                frames.ForwardedCall(octets.choice((2, 3)), OWN, driver.core.term, 1, octets.number() % 14, body)
+            )
         case 10:
             for _ in range(octets.number() % 25):
                 driver._pass_time(time.monotonic())

@@ -12,7 +12,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from harness.fuzzing.octets import Octets
 from quorate.api.http.gateway.answers import error_body, error_line
-from quorate.api.http.gateway.json_codec import BadJson, Decoder, encoder, pieces
+from quorate.api.http.gateway.json_codec import BadJson, MessageParser, encoder, pieces
 from quorate.api.http.gateway.routes import ROUTES
 from quorate.wire.errors import EtcdError
 
@@ -22,7 +22,7 @@ TYPES: Final = [
         {one.full_name: one for route in ROUTES.values() for one in (route.request, route.response)}.items()
     )
 ]
-DECODERS: Final = {descriptor.full_name: Decoder(descriptor) for descriptor in TYPES}
+DECODERS: Final = {descriptor.full_name: MessageParser(descriptor) for descriptor in TYPES}
 TEXT, BINARY = range(2)
 ODDITIES: Final = (
     b'{"ID":"\\ud800","key":"\\ud83d\\ude00","name":"\\udfff"}',

@@ -8,7 +8,7 @@ import google_crc32c
 
 from harness.fuzzing.octets import Octets
 from quorate.consensus.peers import frames
-from quorate.consensus.peers.frames import Decoder, FrameDamaged, PeerMessage, encode
+from quorate.consensus.peers.frames import FrameDamaged, FrameDecoder, PeerMessage, encode
 from quorate.consensus.raft import messages as raft
 
 CLUSTER, PEER, OWN = 0xC1, 1, 2
@@ -30,11 +30,11 @@ EXAMPLES: Final[list[PeerMessage]] = [
     raft.ReadResp(*WAY, 3, 4),
     raft.Forward(*WAY, 3, 1, b"payload"),
     raft.ForwardRefused(*WAY, 3, next(iter(raft.Refusal))),
-    frames.Call(*WAY, 3, 4, b"body"),
+    frames.ForwardedCall(*WAY, 3, 4, b"body"),
     frames.CallReply(*WAY, 3, 0, b"body"),
     frames.ConditionQuery(*WAY),
     frames.ConditionReply(*WAY, 3, True),
-    frames.SnapshotMeta(*WAY, b"{}"),
+    frames.SnapshotStart(*WAY, b"{}"),
     frames.SnapshotChunk(*WAY, 0, 1, b"data"),
     frames.SnapshotAck(*WAY, 3),
 ]
@@ -60,7 +60,7 @@ def run(data: bytes) -> bool:
     whole = _read(stream, len(stream) + 1)
     assert whole == _read(stream, 1 + len(stream) % 61)
     for message in whole[0]:
-        again = Decoder(CLUSTER, PEER, OWN).feed(encode(CLUSTER, message))
+        again = FrameDecoder(CLUSTER, PEER, OWN).feed(encode(CLUSTER, message))
         assert again == [message]
     return not whole[1]
 
@@ -80,7 +80,7 @@ def _sealed(octets: Octets) -> bytes:
 
 def _read(stream: bytes, cut: int) -> tuple[list[PeerMessage], bool]:
     """The messages before the first damage, and whether there was one."""
-    decoder = Decoder(CLUSTER, PEER, OWN)
+    decoder = FrameDecoder(CLUSTER, PEER, OWN)
     found: list[PeerMessage] = []
     for at in range(0, len(stream), cut):
         try:

@@ -134,7 +134,7 @@ def direct_reads_continue_with_more_voters(patch: Patch) -> None:
     voter.
     """
     patch.setattr(reads.DirectReads, "have_ended", lambda _self: True)
-    patch.setattr(permission.DirectReads, "end", lambda _self: None)
+    patch.setattr(permission.DirectReadPermit, "end", lambda _self: None)
 
 
 @Bug("here", 2, BEHIND, KEYS, nodes=1, links=NARROW)

@@ -151,7 +151,7 @@ def removed_members_stay_in_the_membership(with_conf: Any, self: Any, index: int
 @Bug("here", 0, FAILOVERS, IMPATIENT, nodes=3)
 def abandoned_writes_are_proposed_again(patch: Patch) -> None:
     """The api worker vouches for a command although its client has given up."""
-    patch.setattr(lanes.Waiting, "remove_unwanted", lambda _self, _now: [])
+    patch.setattr(lanes.OpenChunk, "remove_unwanted", lambda _self, _now: [])
 
 
 @Bug("here", 6, ("loss", *FAILOVERS), IMPATIENT, nodes=3, says="behind its successor")

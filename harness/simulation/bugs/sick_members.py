@@ -58,7 +58,7 @@ def an_unwritten_sector_counts_as_rot(patch: Patch) -> None:
 @Bug("here", 0, LAST_COPY, ("keys",), nodes=3, seconds=20)
 def a_database_is_continued_by_its_index_alone(patch: Patch) -> None:
     """The log may have lost the entries that the database applied, or have others in their place."""
-    patch.setattr(storage_stream, "compare_history", lambda *_: storage_stream.Verdict.SAME)
+    patch.setattr(storage_stream, "compare_history", lambda *_: storage_stream.Comparison.SAME)
 
 
 @Bug("here", 0, LAST_COPY, ("keys",), nodes=3, seconds=20)

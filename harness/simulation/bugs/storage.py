@@ -63,15 +63,15 @@ def a_failed_checkpoint_counts_as_durable(run_checkpoint: Any, self: Any) -> Non
 @Bug("here", 8, BEHIND, ("keys", "transactions", "stale", "stale", "stale"), links=NARROW)
 def a_restarted_storage_serves_older_reads(patch: Patch) -> None:
     """A restarted storage answers serializable reads at once, from a state older than clients have seen."""
-    handle = service.Service._handle
+    handle = service.StorageService._handle
 
     def _handle(self: Any, channel: Any, messages: Any) -> None:
         self._current_from = 0
         handle(self, channel, messages)
 
-    patch.setattr(service.Service, "_handle", _handle)
+    patch.setattr(service.StorageService, "_handle", _handle)
     patch.setattr(
-        service.Service, "_current_from", property(lambda _self: 0, lambda _self, _value: None), raising=False
+        service.StorageService, "_current_from", property(lambda _self: 0, lambda _self, _value: None), raising=False
     )
 
 

@@ -26,7 +26,7 @@ from harness.simulation.whole.system.world import SECOND, World, enter
 from quorate.api.credentials.token_settings import JwtSettings
 from quorate.api.credentials.tokens import JsonWebTokens
 from quorate.consensus.raft.messages import Role
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.storage.auth.store import AuthStore
 from quorate.wire import levels
 from quorate.wire.messages import MAIN_SHIFT
@@ -89,7 +89,7 @@ class SimCluster:
         self._mount()
         return node
 
-    def fetch_members(self, url: str, _timeout_s: float) -> Known:
+    def fetch_members(self, url: str, _timeout_s: float) -> ReportedMembers:
         """The answer of a peer to `/members`."""
         for node in self.nodes:
             if peer_url(node.number) == url:

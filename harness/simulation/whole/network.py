@@ -13,16 +13,16 @@ from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.system.world import MS, SECOND, Process, Violation, World, below
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import handshake
-from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
+from quorate.consensus.peers.frames import CallReply, ForwardedCall, FrameDecoder, PeerMessage, encode
 from quorate.consensus.peers.snapshot_transfer import Snapshot
 from quorate.consensus.raft import messages as raft
 from quorate.consensus.raft.messages import Forward
 from quorate.consensus.recovery import replacement
-from quorate.consensus.recovery.replacement import ANSWER_TIMEOUT_S, Claim, Grant, NotGranted
+from quorate.consensus.recovery.replacement import ANSWER_TIMEOUT_S, Grant, NotGranted, ReplacementClaim
 
 # Streams between members repeat nothing. Raft tolerates repeated messages, but a forwarded proposal must arrive only
 # once, and in the order of its stream.
-_ONCE = (Forward, Call, CallReply)
+_ONCE = (Forward, ForwardedCall, CallReply)
 STALL = 5 * SECOND  # a snapshot's stream without progress for this long is aborted
 REDIAL = 2 * SECOND  # between two attempts of a removed member to connect
 
@@ -70,7 +70,7 @@ class SimNetwork:
         if self.cut.get(link, 0) > at or rng.random() < weather.loss:
             return
         if self.encodes:
-            decoder = Decoder(sender.cluster_id, sender.member_id, receiver.member_id)
+            decoder = FrameDecoder(sender.cluster_id, sender.member_id, receiver.member_id)
             (message,) = decoder.feed(encode(sender.cluster_id, message))
         copies = 2 if rng.random() < weather.duplication and type(message) not in _ONCE else 1
         for _ in range(copies):
@@ -240,7 +240,7 @@ class IdRequests:
         self._until = 0
         self._grant = None
 
-    def request(self, url: str, claim: Claim) -> Grant:
+    def request(self, url: str, claim: ReplacementClaim) -> Grant:
         """Raises NotGranted until the answer has come."""
         node = self._node
         grant, self._grant = self._grant, None
@@ -258,14 +258,14 @@ class IdRequests:
                 self._begin(other, claim)
         raise NotGranted("asked")
 
-    def _begin(self, other: SimNode, claim: Claim) -> None:
+    def _begin(self, other: SimNode, claim: ReplacementClaim) -> None:
         self._call += 1
         self._until = self._node.cluster.world.now + int(ANSWER_TIMEOUT_S * SECOND)
         host = other.consensus
         delay = host.process.rng.randint(1, 20) * MS
         host.process.at(self._node.cluster.world.now + delay, self._decide, other, claim, self._call)
 
-    def _decide(self, other: SimNode, claim: Claim, call: int) -> None:
+    def _decide(self, other: SimNode, claim: ReplacementClaim, call: int) -> None:
         done = _Answer(self, other.consensus.process, call)
         if other.consensus.member is not None:
             other.consensus.member.replacing._decide(claim, done)  # type: ignore[arg-type]

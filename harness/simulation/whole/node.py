@@ -35,15 +35,14 @@ from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import InstallSnapshot
 from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.start import bootstrap
-from quorate.consensus.start.member_list import Known, Patience
+from quorate.consensus.start.member_list import Patience, ReportedMembers
 from quorate.node import logs
 from quorate.node.process.lifecycle import OperatorError, StartAgain
 from quorate.storage.db import snapshot as images
 from quorate.storage.db.schema import DamagedDatabase, means_damage
 from quorate.storage.machine.state import State
-from quorate.storage.service import IDLE_MS
-from quorate.storage.service import Service as Storage
-from quorate.watch.service import Service as Watch
+from quorate.storage.service import IDLE_MS, StorageService
+from quorate.watch.service import WatchProcess
 from quorate.wire import levels, system
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import ClusterOp, Part
@@ -60,7 +59,7 @@ class Observer(Protocol):
     """Checks what nodes do (`rules/ledger.py`)."""
 
     def watch_log(self, node: SimNode, wal: Wal) -> None: ...
-    def watch_storage(self, node: SimNode, service: Storage) -> None: ...
+    def watch_storage(self, node: SimNode, service: StorageService) -> None: ...
     def check(self, node: SimNode, core: RaftCore) -> None: ...
     def check_promise(self, node: SimNode, message: PeerMessage) -> None: ...
     def ended(self, node: SimNode) -> None: ...
@@ -97,7 +96,7 @@ class Surroundings(Protocol):
     def network(self) -> Peers: ...
     @property
     def had_wrong_clocks(self) -> bool: ...
-    def fetch_members(self, url: str, timeout_s: float, /) -> Known: ...
+    def fetch_members(self, url: str, timeout_s: float, /) -> ReportedMembers: ...
     def leader(self) -> SimNode | None: ...
 
 
@@ -250,7 +249,7 @@ class StorageHost(TurnHost):
     def __init__(self, node: SimNode) -> None:
         super().__init__(node, "storage")
         self.state: State | None = None
-        self.service: Storage | None = None
+        self.service: StorageService | None = None
         self.opened_at = 0  # when the database was opened, which restarts the time of its leases
         self.is_full = False
         self.failing = 0.0  # probability that one of SQLite's `failing_calls` fails
@@ -294,13 +293,15 @@ class StorageHost(TurnHost):
         self.state = State.open(config, process.time())
         self._guard_space(self.state)
         endpoint = Endpoint(config.run_path, Address(Part.STORAGE))
-        self.service = Storage(self.state, endpoint, config, system.clock, logs.named("storage"), is_anew=is_anew)
+        self.service = StorageService(
+            self.state, endpoint, config, system.clock, logs.named("storage"), is_anew=is_anew
+        )
         node.cluster.ledger.watch_storage(node, self.service)
         self._slow_down(self.service)
         self.opened_at = process.true_now
         self.serve(endpoint)
 
-    def _slow_down(self, service: Storage) -> None:
+    def _slow_down(self, service: StorageService) -> None:
         """Let slow requests take their time, which differs between members by a factor of up to three."""
         apply = service._apply
 
@@ -396,11 +397,11 @@ class WatchHost(TurnHost):
 
     def __init__(self, node: SimNode) -> None:
         super().__init__(node, "watch")
-        self.service: Watch | None = None
+        self.service: WatchProcess | None = None
 
     def boot(self) -> None:
         endpoint = Endpoint(self.node.config.run_path, Address(Part.WATCH))
-        self.service = Watch(endpoint, self.node.config, system.clock, logs.named("watch"))
+        self.service = WatchProcess(endpoint, self.node.config, system.clock, logs.named("watch"))
         self.serve(endpoint)
 
     def turn(self, _is_quiet: bool) -> None:
@@ -592,13 +593,13 @@ class SimNode:
         state = self.storage.state
         return state is not None and bool(state.lessor.leases)
 
-    def as_members(self) -> Known:
+    def as_members(self) -> ReportedMembers:
         """The answer to a node that wants to join or to found a cluster."""
         driver = self.consensus.driver
         if driver is None or not self.consensus.process.is_up:
             raise OSError("connection refused")
         known = driver.membership
-        return Known(known.cluster_id, known.ordered(), driver.membership_currency()[1])
+        return ReportedMembers(known.cluster_id, known.ordered(), driver.membership_currency()[1])
 
 
 def means_loss(why: BaseException) -> bool:

@@ -34,7 +34,7 @@ class Tally:
 
 
 class Traffic:
-    """Octets of all gRPC connections."""
+    """Bytes of all gRPC connections."""
 
     __slots__ = ("received_bytes", "sent_bytes")
 
@@ -57,7 +57,7 @@ class Outcomes:
         self.latest[kind, name] = passed
 
 
-class Requests:
+class RequestCounts:
     """The number of calls from clients of one API version."""
 
     __slots__ = ("streams", "unary")
@@ -71,13 +71,13 @@ class RequestsByVersion:
     """The calls of a worker, by the API version of their clients."""
 
     def __init__(self) -> None:
-        self.found: dict[str, Requests] = {}
+        self.found: dict[str, RequestCounts] = {}
 
-    def of(self, version: str) -> Requests:
+    def of(self, version: str) -> RequestCounts:
         """The counts for this `client-api-version`."""
         if version not in self.found and len(self.found) >= VERSIONS_MAX:
             version = UNKNOWN
-        return self.found.setdefault(version or UNKNOWN, Requests())
+        return self.found.setdefault(version or UNKNOWN, RequestCounts())
 
 
 # One per process, because contexts belong to no part of the worker and end with their connection.

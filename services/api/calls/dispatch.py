@@ -13,7 +13,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple, Protocol
 
 from quorate.api.calls import faults
-from quorate.api.calls.counters import REQUESTS, Requests, Tally
+from quorate.api.calls.counters import REQUESTS, RequestCounts, Tally
 from quorate.api.calls.identities import Callers, is_text, user_of
 from quorate.api.calls.limiter import OVER_LIMIT, PROBES, Allowance, Limiter
 from quorate.api.calls.protocols import CallStream, Cancel, Certified, Done, Metadata, StreamDone, watchers_of
@@ -23,7 +23,7 @@ from quorate.wire import errors
 from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.identity import NODE
 from quorate.wire.limits import Limits
-from quorate.wire.messages import Role
+from quorate.wire.messages import RoleReport
 
 REQUEST_OVERHEAD_BYTES: Final = 18  # overhead of etcd's log entry for a request of the largest size
 LEADER_CHECKS: Final = 3  # election timeouts without a leader until a stream that requires one ends
@@ -72,7 +72,7 @@ class Context:
 NO_CONTEXT: Final = Context({})
 NODE_CONTEXT: Final = Context({})  # for calls of the node itself
 NODE_CONTEXT.identity = NODE
-NODE_CONTEXT.requests = Requests()  # not counted in the metrics
+NODE_CONTEXT.requests = RequestCounts()  # not counted in the metrics
 
 Unary = Callable[[bytes, Context, Done, float | None], Cancel | None]
 Respond = Callable[[bytes], None]
@@ -85,13 +85,13 @@ class Responses(Protocol):
         """Send one response."""
 
     def send_framed(self, messages: bytes) -> None:
-        """Send several responses in gRPC framing, each with its prefix of five octets."""
+        """Send several responses in gRPC framing, each with its prefix of five bytes."""
 
 
 OpenStream = Callable[[Context, Responses, StreamDone], CallStream]
 
 
-class Work(IntEnum):
+class CallClass(IntEnum):
     """The kinds of calls on keys. The calls of one connection wait only behind those of their own kind."""
 
     WRITE = 0
@@ -108,7 +108,7 @@ class Route(NamedTuple):
     serves_learner: bool = False  # a learner answers it, or `start` decides
     is_open: bool = False  # the caller is not identified: a bad token is ignored
     is_probe: Callable[[bytes], bool] | None = None  # whether a request is a health check, which no limit refuses
-    work_of: Callable[[bytes], int] | None = None  # the `Work` of a request; `done` then follows a cancellation too
+    work_of: Callable[[bytes], int] | None = None  # its `CallClass`; `done` then follows a cancellation too
 
 
 class StreamRoute(NamedTuple):
@@ -199,7 +199,7 @@ class NodeCalls:
         """Start a unary call once its caller is identified. Raises CallFailed and DecodeError as routes do."""
         if context.epoch == self.callers.epoch or self.callers.recognize(context):
             return self._start_within_limit(route, body, context, done, expires_at)
-        waiting = Deferred()
+        waiting = DeferredCall()
 
         def proceed(error: EtcdError | None) -> None:
             if error or waiting.is_cancelled:
@@ -323,7 +323,7 @@ class NodeCalls:
         hung = self._ring.hung
         return "consensus" in hung or "storage" in hung or (route.follows_events and "watch" in hung)
 
-    def _on_role(self, role: Role) -> None:
+    def _on_role(self, role: RoleReport) -> None:
         """Start the countdown when the leader is lost, and stop it when there is a new one."""
         if role.leader_id:
             if self._stop_counting is not None:
@@ -355,7 +355,7 @@ class NodeCalls:
             raise CallFailed(errors.NO_LEADER)
 
 
-class Deferred:
+class DeferredCall:
     """A call that starts after a check, such as that of its caller. It can be cancelled before and after its start."""
 
     def __init__(self) -> None:

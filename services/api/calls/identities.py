@@ -45,7 +45,7 @@ class Claim(Protocol):
     epoch: int
 
 
-class Verifier(Protocol):
+class TokenVerifier(Protocol):
     """Verifies tokens without asking storage (see `tokens`)."""
 
     def verify(self, token: str, now_s: float) -> Caller: ...
@@ -64,7 +64,7 @@ class KnownToken:
 class Callers:
     """The callers known to one api worker. `verifier` is set for JWT and None for simple tokens."""
 
-    def __init__(self, ring: Ring, verifier: Verifier | None = None, token_ttl_s: float = 300.0) -> None:
+    def __init__(self, ring: Ring, verifier: TokenVerifier | None = None, token_ttl_s: float = 300.0) -> None:
         self.epoch = 0
         self.state = AuthState(False, 0)
         self._ring = ring
@@ -139,7 +139,7 @@ class Callers:
     def _named(self, claim: Claim) -> bytes:
         return Caller(claim.common_name, self.state.revision).pack()
 
-    def _verified(self, verifier: Verifier, token: str) -> KnownToken:
+    def _verified(self, verifier: TokenVerifier, token: str) -> KnownToken:
         """The session of a JWT, which is verified once in JWT_CHECK_S."""
         session = KnownToken(verifier.verify(token, system.clock.time()).pack())
         self._remember(token, session)
@@ -216,5 +216,5 @@ def _has_simple_form(token: str) -> bool:
 
 
 def is_text(value: str) -> bool:
-    """Whether the octets of the header were UTF-8. Other octets are represented as surrogates."""
+    """Whether the bytes of the header were UTF-8. Other bytes are represented as surrogates."""
     return value.isascii() or not any("\ud800" <= letter <= "\udfff" for letter in value)

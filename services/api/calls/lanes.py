@@ -12,7 +12,7 @@ from quorate.wire.messages import CHUNK_BYTES_MAX, COMMANDS_MAX, Kind
 from quorate.wire.sockets import Channel
 
 
-class Waiting:
+class OpenChunk:
     """One chunk and the callbacks for its answers. A call to consensus is a chunk of one command."""
 
     __slots__ = (
@@ -79,8 +79,8 @@ class Lane:
         self.channel = channel
         self.is_untimed = is_untimed  # answers may take minutes: only the client's own deadline ends the wait
         self.stamp: Callable[[], bytes] | None = None  # bytes in front of each chunk: see `recording`
-        self.open: Waiting | None = None  # the chunk that still accepts commands
-        self.full: list[Waiting] = []  # complete chunks that are not sent yet
+        self.open: OpenChunk | None = None  # the chunk that still accepts commands
+        self.full: list[OpenChunk] = []  # complete chunks that are not sent yet
         self.bytes = 0  # of the open chunk
         self.unsent_bytes = 0  # of all chunks in this lane
 
@@ -99,7 +99,7 @@ class Lane:
             self.open = None
             self.bytes = 0
 
-    def drop(self, waiting: Waiting) -> None:
+    def drop(self, waiting: OpenChunk) -> None:
         """Remove an unsent chunk from this lane once all its callers have given up."""
         if self.open is waiting:
             self.open = None

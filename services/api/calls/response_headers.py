@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.api.calls.ring import Ring
 from quorate.proto.rpc_pb2 import ResponseHeader
-from quorate.wire.messages import Role
+from quorate.wire.messages import RoleReport
 
 _FIELD = b"\x0a"  # in every response message the header is field 1
 
@@ -29,7 +29,7 @@ class ResponseHeaders:
             self._cached = (revision, header)
         return header
 
-    def _on_role(self, role: Role) -> None:
+    def _on_role(self, role: RoleReport) -> None:
         ids = ResponseHeader(cluster_id=role.cluster_id, member_id=role.member_id)
         self._ids = ids.SerializeToString()
         self._term = ResponseHeader(raft_term=role.term).SerializeToString()

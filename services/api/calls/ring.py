@@ -24,12 +24,12 @@ from typing import Final, TypeVarTuple
 
 from quorate.api.calls.downloads import Downloads
 from quorate.api.calls.faults import answer_error, answer_fault, answer_in_parts, answer_one
-from quorate.api.calls.lanes import Lane, Waiting
+from quorate.api.calls.lanes import Lane, OpenChunk
 from quorate.api.calls.protocols import Cancel, Done, accepts_parts
 from quorate.node import logs
 from quorate.wire import errors, messages, system
 from quorate.wire.errors import CallFailed, EtcdError
-from quorate.wire.messages import ClusterOp, Kind, Part, Role
+from quorate.wire.messages import ClusterOp, Kind, Part, RoleReport
 from quorate.wire.sockets import Address, Channel, Endpoint
 
 log = logs.named("timing")
@@ -71,8 +71,8 @@ class Ring:
         self.election_timeout_s = election_timeout_s
         self._timeout_s = request_timeout_s + 2 * election_timeout_s
         self._numbers = count(1)
-        self._waiting: dict[int, Waiting] = {}  # in the order of their start
-        self._with_deadline: dict[int, Waiting] = {}  # those with a client's deadline
+        self._waiting: dict[int, OpenChunk] = {}  # in the order of their start
+        self._with_deadline: dict[int, OpenChunk] = {}  # those with a client's deadline
         self._downloads = Downloads(self._send_to_storage, self._loop.time)
         self._unanswered = 0
         self._flush_scheduled = False
@@ -92,10 +92,10 @@ class Ring:
             (Part.CONSENSUS, Kind.ROLE): self._on_role,
         }
         self._open_handlers: dict[Part, Callable[[bytes], None]] = {}
-        self._role_handlers: list[Callable[[Role], None]] = []
-        self.on_finished: Callable[[Waiting], None] = lambda _chunk: None  # each chunk, answered or failed
+        self._role_handlers: list[Callable[[RoleReport], None]] = []
+        self.on_finished: Callable[[OpenChunk], None] = lambda _chunk: None  # each chunk, answered or failed
         self.failure: asyncio.Future[None] = self._loop.create_future()  # raises the fault that ends this process
-        self.role: Role | None = None  # None until consensus has reported it
+        self.role: RoleReport | None = None  # None until consensus has reported it
         self.hung: tuple[str, ...] = ()  # the other processes of this node that hang
         self.is_learner = False  # this member does not vote
         self.leader_seen_at = -float("inf")  # last election of a leader that this worker knows of
@@ -214,7 +214,7 @@ class Ring:
         """
         self._open_handlers[part] = handler
 
-    def on_role(self, handler: Callable[[Role], None]) -> None:
+    def on_role(self, handler: Callable[[RoleReport], None]) -> None:
         """Register `handler` for changes of this member's role."""
         self._role_handlers.append(handler)
 
@@ -254,16 +254,16 @@ class Ring:
 
     # --- sending -----------------------------------------------------------------------------------------------------
 
-    def _begin(self, kind: int, is_untimed: bool = False) -> Waiting:
+    def _begin(self, kind: int, is_untimed: bool = False) -> OpenChunk:
         number = next(self._numbers)
-        waiting = Waiting(kind, number, FOREVER if is_untimed else self._loop.time())
+        waiting = OpenChunk(kind, number, FOREVER if is_untimed else self._loop.time())
         self._waiting[number] = waiting
         if not self._sweep_scheduled:
             self._sweep_scheduled = True
             self._loop.call_later(SWEEP_INTERVAL_S, self._sweep)
         return waiting
 
-    def _expire(self, waiting: Waiting, position: int, expires_at: float) -> None:
+    def _expire(self, waiting: OpenChunk, position: int, expires_at: float) -> None:
         if expires_at < waiting.started_at + self._timeout_s:
             waiting.deadlines[position] = expires_at
             if expires_at < waiting.earliest:
@@ -303,7 +303,7 @@ class Ring:
                 call.packed = command
                 self.consensus.send(Kind.CLUSTER_CALL, command)
 
-    def _is_wanted(self, unsent: Waiting) -> bool:
+    def _is_wanted(self, unsent: OpenChunk) -> bool:
         """Whether a chunk still has commands. If it had to wait, the abandoned ones are removed first."""
         if self._loop.time() - unsent.started_at > messages.PROMPT_S:
             self._remove_unwanted(unsent)
@@ -330,7 +330,7 @@ class Ring:
             commands = [stamp() + commands[0], *commands[1:]]
         return messages.pack_chunk(origin, number, commands)
 
-    def _remove_unwanted(self, chunk: Waiting) -> None:
+    def _remove_unwanted(self, chunk: OpenChunk) -> None:
         """End the calls of a chunk that their clients have given up. The chunk is certainly not in the log."""
         unwanted = chunk.remove_unwanted(self._loop.time())
         self._unanswered -= len(unwanted)
@@ -389,7 +389,7 @@ class Ring:
         return (Kind.READ, Kind.LOCAL) if part is Part.STORAGE else ()
 
     @staticmethod
-    def _may_repeat(waiting: Waiting) -> bool:
+    def _may_repeat(waiting: OpenChunk) -> bool:
         if waiting.kind != Kind.CLUSTER_CALL:
             return True
         return messages.CLUSTER_CALL.unpack_from(waiting.packed)[1] in _REPEATABLE
@@ -494,7 +494,7 @@ class Ring:
         elif waiting is not None and (done := self._pop_callback(waiting, position)) is not None:
             answer_one(done, errors.COMPACTED.id, b"")
 
-    def _awaits(self, waiting: Waiting, position: int) -> bool:
+    def _awaits(self, waiting: OpenChunk, position: int) -> bool:
         """Whether a client still waits for this answer. A call that it has cancelled ends here."""
         done = waiting.callbacks[position]
         if done is not None and not waiting.is_abandoned(done):
@@ -538,7 +538,7 @@ class Ring:
             answer_one(done, error_id, body[messages.CLUSTER_REPLY.size :])
 
     def _on_role(self, body: bytes) -> None:
-        before, self.role = self.role, Role.unpack(body)
+        before, self.role = self.role, RoleReport.unpack(body)
         self.is_learner = self.role.is_learner
         leader_id = self.role.leader_id
         if leader_id and (before is None or before.leader_id != leader_id or before.term != self.role.term):
@@ -549,7 +549,7 @@ class Ring:
 
     # --- the table ---------------------------------------------------------------------------------------------------
 
-    def _pop_callback(self, waiting: Waiting, position: int) -> Done | None:
+    def _pop_callback(self, waiting: OpenChunk, position: int) -> Done | None:
         """Remove and return the callback for this answer. None if it was called before."""
         done = waiting.callbacks[position]
         if done is None:
@@ -563,18 +563,18 @@ class Ring:
             waiting.deadlines.pop(position, None)
         return done
 
-    def _forget(self, waiting: Waiting) -> None:
+    def _forget(self, waiting: OpenChunk) -> None:
         del self._waiting[waiting.number]
         self.on_finished(waiting)
         self._unanswered -= waiting.left
         if self._with_deadline:
             self._with_deadline.pop(waiting.number, None)
 
-    def _drop_unsent(self, waiting: Waiting) -> None:
+    def _drop_unsent(self, waiting: OpenChunk) -> None:
         for lane in (*self._lanes, self._cluster):
             lane.drop(waiting)
 
-    def _fail(self, waiting: Waiting, error: EtcdError) -> None:
+    def _fail(self, waiting: OpenChunk, error: EtcdError) -> None:
         """Complete all calls of this chunk with one error."""
         self._forget(waiting)
         self._drop_unsent(waiting)
@@ -614,7 +614,7 @@ class Ring:
             facts = {"response type": Kind(waiting.kind).name, "time spent": f"over {now - waiting.started_at:.3f}s"}
             log.warn("request stats", **facts, requests=waiting.left)
 
-    def _expire_some(self, waiting: Waiting, now: float) -> None:
+    def _expire_some(self, waiting: OpenChunk, now: float) -> None:
         error = errors.CONTEXT_DEADLINE_EXCEEDED
         for position in [position for position, at in waiting.deadlines.items() if at <= now]:
             done = self._pop_callback(waiting, position)
@@ -627,7 +627,7 @@ class Ring:
         if not waiting.deadlines:
             self._with_deadline.pop(waiting.number, None)
 
-    def _timeout_error(self, waiting: Waiting) -> EtcdError:
+    def _timeout_error(self, waiting: OpenChunk) -> EtcdError:
         """Choose the timeout error. etcd has a separate one for calls that began shortly before a new leader was
         elected.
         """

@@ -40,7 +40,7 @@ _EVENTS_HEAD = DELIVER_EVENTS.size
 _EVENTS = int(Delivery.EVENTS)
 
 
-class Census(NamedTuple):
+class WatcherCounts(NamedTuple):
     """Number of client watchers and of their pending responses."""
 
     watchers: int = 0
@@ -72,7 +72,7 @@ class Owner(Protocol):
     def on_progress(self, revision: int, by_client: bool) -> None:
         """The answer to `request_progress`: synced interests have received every change up to `revision`."""
 
-    def census(self) -> Census:
+    def census(self) -> WatcherCounts:
         """Count the watchers and their pending responses."""
 
 
@@ -189,9 +189,11 @@ class Watches:
         self._progress[self._token] = owner, by_client
         self._send(PROGRESS_REQUEST.pack(WatchOp.PROGRESS, self._token))
 
-    def census(self) -> Census:
+    def census(self) -> WatcherCounts:
         """The sum over all owners."""
-        return Census(*map(sum, zip(Census(), *(owner.census() for owner in self._owners.values()), strict=True)))
+        return WatcherCounts(
+            *map(sum, zip(WatcherCounts(), *(owner.census() for owner in self._owners.values()), strict=True))
+        )
 
     # --- called for messages of the watch process --------------------------------------------------------------
 

@@ -18,7 +18,7 @@ from struct import Struct
 from struct import error as StructError  # noqa: N812 - it is one
 from typing import Any, Final, NamedTuple
 
-from quorate.api.calls.dispatch import Deferred, NodeCalls
+from quorate.api.calls.dispatch import DeferredCall, NodeCalls
 from quorate.api.calls.gate import Gate
 from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
@@ -68,7 +68,7 @@ class ClientFilter(NamedTuple):
 
 
 @dataclass(slots=True)
-class Answers:
+class WorkerAnswers:
     """The answers of one member's workers."""
 
     member: str  # its name
@@ -130,17 +130,17 @@ class ClientControl:
             raise CallFailed(errors.LIMIT_NOT_FOUND)
 
         def start(done: Done) -> Cancel:
-            call = Deferred()
+            call = DeferredCall()
             gate.require(LIMITS, done, None, lambda: call.start(lambda: ring.call(ClusterOp.LIMIT, body, done)))
             return call.cancel
 
         await response_of(start)
 
-    async def survey(self) -> list[Answers]:
+    async def survey(self) -> list[WorkerAnswers]:
         """The clients of each member. Raises CallFailed."""
         return await self._ask({})
 
-    async def disconnect(self, target: ClientFilter, by: str) -> list[Answers]:
+    async def disconnect(self, target: ClientFilter, by: str) -> list[WorkerAnswers]:
         """Close the connections of some clients on each member. `by` is for the log. Raises CallFailed."""
         return await self._ask({"close": target, "by": by})
 
@@ -181,7 +181,7 @@ class ClientControl:
             self._examinations.add(task)
             task.add_done_callback(self._examinations.discard)
 
-    async def _ask(self, question: Fields) -> list[Answers]:
+    async def _ask(self, question: Fields) -> list[WorkerAnswers]:
         members = await self._members()
         complete = asyncio.Event()
 
@@ -207,13 +207,13 @@ class ClientControl:
             del self._pending[number]
         return sorted(members.values(), key=lambda answers: answers.member)
 
-    async def _members(self) -> dict[int, Answers]:
+    async def _members(self) -> dict[int, WorkerAnswers]:
         known: dict[str, int | None] | None = json.loads(await self._node.figures()).get("levels")
         if known is None:
             raise CallFailed.of(Code.UNAVAILABLE, "the consensus process of this member is too old: restart the member")
         members = {}
         for member in await self._node.members():
-            answers = members[member.ID] = Answers(member.name or f"{member.ID:x}")
+            answers = members[member.ID] = WorkerAnswers(member.name or f"{member.ID:x}")
             level = known.get(f"{member.ID:x}", LIMITS.level)  # this member is not among its peers
             if level is None:
                 answers.absence = "is not connected"

@@ -29,7 +29,7 @@ OTHERS: Final = ClientIdentity("others", "", "")
 
 
 @dataclass(slots=True)
-class Usage:
+class ClientUsage:
     """The sums of one client."""
 
     calls: int = 0
@@ -45,7 +45,7 @@ class Usage:
             calls += prefixes.pop(min(prefixes, key=prefixes.__getitem__))
         prefixes[prefix] = prefixes.get(prefix, 0) + calls
 
-    def add(self, other: Usage) -> None:
+    def add(self, other: ClientUsage) -> None:
         self.calls += other.calls
         self.refused += other.refused
         self.received_bytes += other.received_bytes
@@ -59,25 +59,25 @@ class Usages:
 
     def __init__(self) -> None:
         self._period = 0.0
-        self._current: dict[ClientIdentity, Usage] = {}
-        self._before: dict[ClientIdentity, Usage] = {}
+        self._current: dict[ClientIdentity, ClientUsage] = {}
+        self._before: dict[ClientIdentity, ClientUsage] = {}
 
-    def of(self, client: ClientIdentity, now: float) -> Usage:
+    def of(self, client: ClientIdentity, now: float) -> ClientUsage:
         """The sums to which the present load of a client is added."""
         if now // PERIOD_S != self._period:
             self._advance(now)
         usage = self._current.get(client)
         if usage is None:
-            usage = self._current.setdefault(client if len(self._current) < CLIENTS_MAX else OTHERS, Usage())
+            usage = self._current.setdefault(client if len(self._current) < CLIENTS_MAX else OTHERS, ClientUsage())
         return usage
 
-    def recent(self, now: float) -> tuple[dict[ClientIdentity, Usage], float]:
+    def recent(self, now: float) -> tuple[dict[ClientIdentity, ClientUsage], float]:
         """The sums of both periods, and the seconds that they cover."""
         self._advance(now)
-        sums: dict[ClientIdentity, Usage] = {}
+        sums: dict[ClientIdentity, ClientUsage] = {}
         for period in (self._before, self._current):
             for client, usage in period.items():
-                sums.setdefault(client, Usage()).add(usage)
+                sums.setdefault(client, ClientUsage()).add(usage)
         return sums, PERIOD_S + now % PERIOD_S
 
     def _advance(self, now: float) -> None:

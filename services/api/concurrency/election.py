@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from quorate.api.calls import faults
 from quorate.api.calls.dispatch import Context, Responses, Route, StreamRoute
 from quorate.api.calls.protocols import CallStream, StreamDone
-from quorate.api.concurrency.feed import Compacted, Feed
+from quorate.api.concurrency.feed import Feed, FeedCompacted
 from quorate.api.concurrency.recipes import RecipeKeys, Recipes, first_created, is_created_at
 from quorate.proto import kv_pb2
 from quorate.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse
@@ -119,7 +119,7 @@ class _Observation:
                 await self._observe_one(prefix)
         except CallFailed as failed:
             self._done(EtcdError.of(Code.UNKNOWN, failed.error.text))
-        except Compacted:
+        except FeedCompacted:
             self._done(EtcdError.of(Code.UNKNOWN, errors.COMPACTED.text))
         except Exception as fault:  # tell the caller that no more responses will follow
             self._done(faults.report(fault))

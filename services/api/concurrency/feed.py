@@ -6,13 +6,13 @@ import asyncio
 from types import TracebackType
 from typing import Final
 
-from quorate.api.calls.watches import Census, Interest, Response, Watches
+from quorate.api.calls.watches import Interest, Response, WatcherCounts, Watches
 from quorate.proto.rpc_pb2 import WatchResponse
 
 RESPONSES_MAX: Final = 100  # waiting here; above this the watch process holds further changes back
 
 
-class Compacted(Exception):
+class FeedCompacted(Exception):
     """The next changes of the feed were compacted."""
 
 
@@ -42,10 +42,10 @@ class Feed:
         self._watches.leave(self, [self._interest])
 
     async def next(self) -> WatchResponse:
-        """Return the next changes, in whole revisions. Raises Compacted if they were compacted."""
+        """Return the next changes, in whole revisions. Raises FeedCompacted if they were compacted."""
         while not self._responses:
             if self._is_compacted:
-                raise Compacted
+                raise FeedCompacted
             self._wakeup.clear()
             await self._wakeup.wait()
         response = self._responses.pop(0)
@@ -53,8 +53,8 @@ class Feed:
             self._watches.resume(self)
         return response
 
-    def census(self) -> Census:
-        return Census(1, int(not self._interest.is_live), len(self._responses))
+    def census(self) -> WatcherCounts:
+        return WatcherCounts(1, int(not self._interest.is_live), len(self._responses))
 
     # --- called by the watch process's messages --------------------------------------------------------------
 

@@ -22,7 +22,7 @@ from quorate.api.calls.lanes import Lane
 from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.watches import Watches
-from quorate.api.concurrency.feed import Compacted, Feed
+from quorate.api.concurrency.feed import Feed, FeedCompacted
 from quorate.api.v3rpc.lease import LeaseService
 from quorate.proto.rpc_pb2 import (
     Compare,
@@ -155,7 +155,7 @@ class Waiter:
                 return found.header
             first_revision = found.header.revision + 1
             async with Feed(watches, found.kvs[0].key, b"", Form.NOPUT, first_revision) as feed:
-                with contextlib.suppress(Compacted):  # then the loop looks for the key again
+                with contextlib.suppress(FeedCompacted):  # then the loop looks for the key again
                     await feed.next()
 
     async def release(self) -> None:

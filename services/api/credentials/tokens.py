@@ -27,7 +27,7 @@ from quorate.wire.identity import Caller
 
 
 class _SharedSecret(HMACAlgorithm):
-    """HMAC with the octets of any file, as in etcd. PyJWT refuses some keys, because a public key could be confused
+    """HMAC with the bytes of any file, as in etcd. PyJWT refuses some keys, because a public key could be confused
     with a secret if the token selects the algorithm. Here the settings select the only algorithm.
     """
 

@@ -40,7 +40,7 @@ HEADERS: Final = {
 }
 
 
-class File(NamedTuple):
+class ConsoleFile(NamedTuple):
     """One file in the form in which it is sent."""
 
     media_type: str
@@ -50,9 +50,9 @@ class File(NamedTuple):
 
 
 @cache
-def files() -> dict[str, File]:
+def files() -> dict[str, ConsoleFile]:
     """Load all files of the console, by their path below it."""
-    found: dict[str, File] = {}
+    found: dict[str, ConsoleFile] = {}
 
     def add(folder: Traversable, path: str) -> None:
         for entry in folder.iterdir():
@@ -62,7 +62,7 @@ def files() -> dict[str, File]:
             elif (kind := name.rpartition(".")[2]) in TYPES:
                 plain = entry.read_bytes()
                 etag = f'"{hashlib.sha256(plain).hexdigest()[:20]}"'
-                found[name] = File(TYPES[kind], plain, gzip.compress(plain, mtime=0), etag)
+                found[name] = ConsoleFile(TYPES[kind], plain, gzip.compress(plain, mtime=0), etag)
 
     add(resources.files("quorate.console"), "")
     return found

@@ -40,7 +40,7 @@ def make_pages(services: Services, gateway: bool = True, with_profiles: bool = F
         swagger_ui_parameters={"docExpansion": "none", "defaultModelsExpandDepth": 0},
     )
     pages.state.services = services
-    pages.add_middleware(routing.Requests, services.value_bytes_max)
+    pages.add_middleware(routing.RestMiddleware, services.value_bytes_max)
     pages.include_router(routers.router())
     if services.console != "off":
         pages.include_router(console.router())

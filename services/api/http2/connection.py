@@ -1,8 +1,8 @@
-"""One HTTP/2 connection of a gRPC server, without I/O: octets in, octets and events out.
+"""One HTTP/2 connection of a gRPC server, without I/O: bytes in, bytes and events out.
 
 The rule of this file: each read is parsed in one pass. Every frame ends in an event, an answer, or an error of the
 stream or the connection, as RFC 9113 specifies. No exception reaches the host. The events do not depend on how the
-octets were split into reads.
+bytes were split into reads.
 
 The idea: nearly all traffic of a gRPC server has one shape, HEADERS with a known block and one DATA frame with
 END_STREAM around one message. `receive` recognises this shape with two struct calls and one dictionary lookup and
@@ -50,10 +50,10 @@ class Http2Connection:
         self._keepalive = Keepalive(limits, now)
         self._now = now
         self._ticked_at = now
-        self._rest = b""  # octets of an incomplete frame
+        self._rest = b""  # bytes of an incomplete frame
         self._awaits_preface = True
         self._awaits_settings = True
-        self._block: tuple[int, int, bytearray] | None = None  # stream, flags and octets of an unfinished block
+        self._block: tuple[int, int, bytearray] | None = None  # stream, flags and bytes of an unfinished block
         self._block_frames = 0
         self._last_stream_id_at_tick = 0
         self.closed = False

@@ -35,7 +35,7 @@ _CACHED_BLOCKS_MAX: Final = 256
 _CACHED_BASES_MAX: Final = 64
 _CACHED_BYTES_MAX: Final = 8_192  # larger blocks are rare, and a client could fill the caches with them
 _DECODED_OVER_LIMIT: Final = 4  # a list up to this many times the announced limit is answered with 431
-_FIELD_OVERHEAD: Final = 32  # RFC 9113, 6.5.2: the size of a field beyond its octets
+_FIELD_OVERHEAD: Final = 32  # RFC 9113, 6.5.2: the size of a field beyond its bytes
 
 _TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])")
 _TIMEOUT_UNITS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}

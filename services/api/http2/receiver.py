@@ -1,4 +1,4 @@
-"""The receiving half of a connection: header blocks and DATA octets become calls, messages and their ends.
+"""The receiving half of a connection: header blocks and DATA bytes become calls, messages and their ends.
 
 `connection` itself reports requests that arrive complete in two frames, without this module.
 """
@@ -30,7 +30,7 @@ class Receiver:
         self._open = streams.open
         self._sender = sender
         self._strain = strain
-        self._window = limits.connection_window_bytes  # octets that the client may still send on the connection
+        self._window = limits.connection_window_bytes  # bytes that the client may still send on the connection
 
     def on_head(self, flags: int, stream_id: int, head: RequestHead) -> None:
         """Handle a complete header block: the trailers of an open request, or a new request."""
@@ -217,7 +217,7 @@ class Receiver:
             self.events.append((CANCELLED, stream_id, stream.head, b""))
 
     def consumed(self, stream_id: int, size: int) -> None:
-        """The host has processed `size` octets of a plain request's body. The client may send as many more."""
+        """The host has processed `size` bytes of a plain request's body. The client may send as many more."""
         stream = self._open.get(stream_id)
         if isinstance(stream, Http2Stream):
             stream.partial_bytes -= size
@@ -226,7 +226,7 @@ class Receiver:
                 self._return_window(stream_id, stream, size)
 
     def _return_window(self, stream_id: int, stream: Http2Stream, size: int) -> None:
-        """Return `size` octets to the stream's receive window. WINDOW_UPDATE is sent once for each half of it."""
+        """Return `size` bytes to the stream's receive window. WINDOW_UPDATE is sent once for each half of it."""
         stream.unreturned_bytes += size
         if stream.unreturned_bytes > self._limits.stream_window_bytes // 2:
             self._sender.parts.append(frames.window_update(stream_id, stream.unreturned_bytes))
@@ -239,7 +239,7 @@ class Receiver:
             raise ConnectionFailure(frames.PROTOCOL_ERROR, "frame on an idle stream")
 
     def count_received(self, size: int) -> None:
-        """Subtract `size` octets from the connection's receive window. Widen it again when less than half is left."""
+        """Subtract `size` bytes from the connection's receive window. Widen it again when less than half is left."""
         self._window -= size
         if self._window < 0:
             raise ConnectionFailure(frames.FLOW_CONTROL_ERROR, "connection window exceeded")

@@ -40,8 +40,8 @@ class Sender:
         self._limits = limits
         self._streams = streams
         self._open = streams.open
-        self._window = frames.WINDOW_DEFAULT  # octets that may still be sent on the connection
-        self._window_granted = frames.WINDOW_DEFAULT  # octets ever allowed; minus _window: octets ever sent
+        self._window = frames.WINDOW_DEFAULT  # bytes that may still be sent on the connection
+        self._window_granted = frames.WINDOW_DEFAULT  # bytes ever allowed; minus _window: bytes ever sent
         self._frame_max = frames.FRAME_BYTES_DEFAULT
         self._quick_max = frames.FRAME_BYTES_DEFAULT  # a larger answer is queued
         self._peer_frame_max = frames.FRAME_BYTES_DEFAULT
@@ -52,9 +52,9 @@ class Sender:
         self._table_update = b""  # sent before the next header block
         self._ahead_bytes = 0  # of stream messages composed since the last `output`
         self._answered = False  # headers were sent outside the DATA path since the client's last ping
-        self._sent_at_ping = 0  # octets sent up to the client's last ping
+        self._sent_at_ping = 0  # bytes sent up to the client's last ping
         self._postponed = b""  # see `postpone`
-        self._postponed_until = POSTPONED_BYTES  # octets sent
+        self._postponed_until = POSTPONED_BYTES  # bytes sent
 
     # --- called by the host ------------------------------------------------------------------------------
 
@@ -152,7 +152,7 @@ class Sender:
         self.parts.append(frames.rst_stream(stream_id, error_code))
 
     def output(self, budget_bytes: int = 262_144) -> bytes:
-        """Return the octets to write now: all composed answers, and about `budget_bytes` of the queued ones."""
+        """Return the bytes to write now: all composed answers, and about `budget_bytes` of the queued ones."""
         if self.ready:
             self._pump(budget_bytes)
         if self._postponed and self._sent_bytes >= self._postponed_until:
@@ -176,7 +176,7 @@ class Sender:
     # --- frames of the peer ------------------------------------------------------------------------------
 
     def widen(self, stream_id: int, increment: int) -> None:
-        """Handle WINDOW_UPDATE: the peer accepts `increment` more octets."""
+        """Handle WINDOW_UPDATE: the peer accepts `increment` more bytes."""
         if stream_id == 0:
             if increment == 0:
                 raise ConnectionFailure(frames.PROTOCOL_ERROR, "WINDOW_UPDATE of zero")
@@ -361,7 +361,7 @@ class Sender:
                 self._send_ending(stream_id, stream)
 
     def _send_data(self, stream_id: int, stream: Http2Stream, size: int) -> None:
-        """Send one DATA frame of `size` octets from the stream's queue."""
+        """Send one DATA frame of `size` bytes from the stream's queue."""
         parts, queue = self.parts, stream.queue
         parts.append(frame_header.pack(size << 8 | frames.DATA, 0, stream_id))
         self.frames_sent += 1

@@ -6,7 +6,7 @@ from typing import Final
 from quorate.api.http2.heads import RequestHead
 
 _RESET_REMEMBERED_MAX: Final = 1_024
-STREAM_BYTES: Final = 2_048  # memory of an unfinished unary request before its first octet: about this object
+STREAM_BYTES: Final = 2_048  # memory of an unfinished unary request before its first byte: about this object
 
 
 class Http2Stream:
@@ -37,15 +37,15 @@ class Http2Stream:
         self.remote_closed = False  # the client has sent END_STREAM
 
         self.received = bytearray()  # of incomplete messages
-        self.partial_bytes = 0  # octets held of unfinished messages, plus STREAM_BYTES; also counted on the connection
-        self.received_bytes = 0  # total DATA octets, for content-length
+        self.partial_bytes = 0  # bytes held of unfinished messages, plus STREAM_BYTES; also counted on the connection
+        self.received_bytes = 0  # total DATA bytes, for content-length
         self.message: bytes | None = None  # of a unary call, until the client has closed its side
-        self.receive_window = receive_window  # octets that the client may still send
-        self.unreturned_bytes = 0  # octets received but not yet returned with WINDOW_UPDATE
+        self.receive_window = receive_window  # bytes that the client may still send
+        self.unreturned_bytes = 0  # bytes received but not yet returned with WINDOW_UPDATE
 
         self.send_window = send_window  # negative after the client lowered its initial window
         self.response_started = False  # response headers were sent
-        self.queue: deque[memoryview] = deque()  # response octets waiting for a window
+        self.queue: deque[memoryview] = deque()  # response bytes waiting for a window
         self.queued_bytes = 0
         self.ending: tuple[int, str] | None = None  # status to send after the queue
         self.is_scheduled = False  # is in the queue of ready streams
@@ -60,16 +60,16 @@ class Streams:
     def __init__(self) -> None:
         self.open: dict[int, RequestHead | Http2Stream] = {}  # a head alone: a complete call without an answer yet
         self.reset_here: dict[int, None] = {}  # streams this server ended first; their frames are ignored
-        self.queued_bytes = 0  # response octets waiting for a window or a turn
-        self.partial_bytes = 0  # request octets waiting for the rest of their message
+        self.queued_bytes = 0  # response bytes waiting for a window or a turn
+        self.partial_bytes = 0  # request bytes waiting for the rest of their message
 
     def queued_bytes_of(self, stream_id: int) -> int:
-        """The response octets of one stream that wait."""
+        """The response bytes of one stream that wait."""
         stream = self.open.get(stream_id)
         return stream.queued_bytes if isinstance(stream, Http2Stream) else 0
 
     def has_window(self, stream_id: int) -> bool:
-        """Whether the client accepts further octets on this stream."""
+        """Whether the client accepts further bytes on this stream."""
         stream = self.open.get(stream_id)
         return isinstance(stream, Http2Stream) and stream.send_window > 0
 

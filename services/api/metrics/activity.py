@@ -23,7 +23,7 @@ from quorate.wire.errors import CallFailed, EtcdError
 from quorate.wire.messages import ClusterOp, Kind
 
 if TYPE_CHECKING:
-    from quorate.api.calls.lanes import Waiting
+    from quorate.api.calls.lanes import OpenChunk
     from quorate.api.calls.ring import Ring
 
 INTERVAL_S: Final = 10
@@ -66,7 +66,7 @@ class Sampler:
         ring.on_finished = self._count
         self._schedule()
 
-    def _count(self, chunk: Waiting) -> None:
+    def _count(self, chunk: OpenChunk) -> None:
         waited_s = self._ring.now() - chunk.started_at
         if chunk.kind == Kind.CLUSTER_CALL or waited_s < 0:  # negative: a request without a time limit, such as a hash
             return

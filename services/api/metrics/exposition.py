@@ -101,7 +101,7 @@ class ClientMetrics(Collector):
 
 
 class NetworkBytes(Collector):
-    """Octets of the network namespace of this process, under the names used by Go's client library."""
+    """Bytes of the network namespace of this process, under the names used by Go's client library."""
 
     def collect(self) -> Iterable[Metric]:
         try:

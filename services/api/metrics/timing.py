@@ -63,7 +63,7 @@ REQUEST_SERVICES: Final = frozenset(("etcdserverpb.KV", "etcdserverpb.Lease", "e
 REQUEST_TYPES: Final = {"Compact": "Compaction"}  # methods whose type has another name
 
 
-Ended = Callable[[float, int, int], None]  # seconds, octets of the request, octets of the answer
+Ended = Callable[[float, int, int], None]  # seconds, bytes of the request, bytes of the answer
 
 
 def _alone(observe: Observe) -> Ended:

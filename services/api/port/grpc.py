@@ -1,4 +1,4 @@
-"""One client's HTTP/2 connection. Events of the engine become calls, and answers become octets, with one write per turn
+"""One client's HTTP/2 connection. Events of the engine become calls, and answers become bytes, with one write per turn
 of the event loop.
 
 Requests other than gRPC go to `plain`.
@@ -19,7 +19,7 @@ from typing import Final, Protocol, cast
 
 from quorate.api.calls import faults
 from quorate.api.calls.counters import Tally, Traffic
-from quorate.api.calls.dispatch import NO_CONTEXT, Context, Responses, Route, StreamRoute, Work
+from quorate.api.calls.dispatch import NO_CONTEXT, CallClass, Context, Responses, Route, StreamRoute
 from quorate.api.calls.downloads import Download
 from quorate.api.calls.limiter import OVER_LIMIT
 from quorate.api.calls.protocols import CallStream, Cancel, Done, InParts, StreamDone, accepting_parts, watchers_of
@@ -131,7 +131,7 @@ class GrpcServer:
         """Advance the timers of every connection. Call it about once a second."""
         for connection in list(self.connections):
             connection.tick(now)
-        without_probes = (share for connection in self.connections for share in connection.shares[: Work.PROBE])
+        without_probes = (share for connection in self.connections for share in connection.shares[: CallClass.PROBE])
         self.shares.review(without_probes, now)
         self._limit_memory()
 
@@ -199,7 +199,7 @@ class GrpcConnection(asyncio.Protocol):
         self._calls = server.calls
         self._traffic = server.traffic
         self._fairness = server.shares
-        self.shares = tuple(Share() for _ in Work)
+        self.shares = tuple(Share() for _ in CallClass)
         self._loop = asyncio.get_running_loop()
         self.engine = Http2Connection(offer.limits, offer.unary, self._loop.time())
         self._transport: asyncio.Transport | None = None
@@ -264,12 +264,12 @@ class GrpcConnection(asyncio.Protocol):
 
     @property
     def queued_bytes(self) -> int:
-        """Octets of answers that wait for the client's windows."""
+        """Bytes of answers that wait for the client's windows."""
         return self.engine.streams.queued_bytes
 
     @property
     def held_bytes(self) -> int:
-        """Octets held for this client: unfinished requests, calls held back, and unread answers."""
+        """Bytes held for this client: unfinished requests, calls held back, and unread answers."""
         return self.engine.streams.queued_bytes + self.engine.streams.partial_bytes + self._calls_bytes
 
     # --- the server --------------------------------------------------------------------------------------------------

@@ -25,7 +25,7 @@ from quorate.api.clients.connections import ClientConnection
 from quorate.api.http.asgi import App, Message, Receive, Scope, Send, ends_with_client
 
 HEAD_BYTES_MAX: Final = 64 * 1024  # request line and headers; as much as on HTTP/2
-HEAD_TIMEOUT_S: Final = 30.0  # from the first octet of a head to its end
+HEAD_TIMEOUT_S: Final = 30.0  # from the first byte of a head to its end
 JOINED_BYTES_MAX: Final = 64 * 1024  # a longer body needs several reads anyway
 INVALID: Final = "Invalid HTTP request received."
 _REQUEST_LINE: Final = re.compile(rb"[\w!#$%&'*+.^`|~-]+ \S+ HTTP/1\.")  # with any method that HTTP allows
@@ -138,7 +138,7 @@ class Http1(HttpToolsProtocol):
         )
 
     def _refuse(self, answer: bytes = b"") -> None:
-        """Answer octets that are not a request with an error, by default 400. A complete request before them is
+        """Answer bytes that are not a request with an error, by default 400. A complete request before them is
         answered first.
         """
         newest = self.cycle

@@ -1,7 +1,7 @@
-"""Serves two protocols on one port, plain or inside TLS. The first octets of a connection select the protocol.
+"""Serves two protocols on one port, plain or inside TLS. The first bytes of a connection select the protocol.
 
 A connection that begins with the HTTP/2 preface goes to the gRPC server, which also serves plain requests. Any other
-connection goes to uvicorn's HTTP/1.1 protocol, with the octets read so far. Both run the same ASGI application.
+connection goes to uvicorn's HTTP/1.1 protocol, with the bytes read so far. Both run the same ASGI application.
 
 Until the member has joined its cluster, a gRPC client must not regard its connection as usable. gRPC libraries wait for
 the server's SETTINGS before their first call; browsers and probes send their request at once. So an HTTP/2 connection
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 BACKLOG: Final = 4_096
 CONNECTIONS_MAX: Final = 50_000  # of one worker; further connections are closed at once
-FIRST_OCTETS_TIMEOUT_S: Final = 60.0  # until the first octets of a client
+FIRST_BYTES_TIMEOUT_S: Final = 60.0  # until the first bytes of a client
 EARLY_BYTES_MAX: Final = 4_096  # kept of a connection that waits for the member to join
 TICK_S: Final = 1.0
 
@@ -47,7 +47,7 @@ class ListenSocket(NamedTuple):
     bound: socket.socket
     tls: TlsPort | None = None
     kind: Kind = "both"
-    is_also_plain: bool = False  # beside `tls`; the first octet of a connection decides
+    is_also_plain: bool = False  # beside `tls`; the first byte of a connection decides
 
 
 class HttpServer:
@@ -89,7 +89,7 @@ class HttpServer:
             self._uvicorn.abort()
 
 
-class FirstOctets(asyncio.Protocol):
+class FirstBytes(asyncio.Protocol):
     """A connection whose protocol is not known yet."""
 
     def __init__(self, listener: Listener, kind: Kind, offer: Offer, common_name: str = "") -> None:
@@ -109,14 +109,14 @@ class FirstOctets(asyncio.Protocol):
         self._transport = accepted
         self._listener.undecided.add(self)
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(FIRST_OCTETS_TIMEOUT_S, accepted.abort)
+        self._timer = loop.call_later(FIRST_BYTES_TIMEOUT_S, accepted.abort)
 
     def data_received(self, data: bytes) -> None:
         self._data += data
         self.decide()
 
     def decide(self) -> None:
-        """Hand the connection to its protocol, unless it has to wait for more octets or for the member to join."""
+        """Hand the connection to its protocol, unless it has to wait for more bytes or for the member to join."""
         if self._transport is None:
             return
         speaks_http2 = is_http2(self._data)
@@ -162,7 +162,7 @@ class Listener:
         self.grpc = grpc
         self.http = http
         self.metrics = metrics or http
-        self.undecided: set[FirstOctets] = set()
+        self.undecided: set[FirstBytes] = set()
         self.is_closing = False
         self._ports: set[TlsPort] = set()
         self._servers: list[asyncio.Server] = []
@@ -197,7 +197,7 @@ class Listener:
 
     async def serve(self, one: ListenSocket) -> str:
         """Accept clients on a bound socket. Returns its address, with the chosen port if the URL named port 0."""
-        first = partial(FirstOctets, self, one.kind, self.offer(one))
+        first = partial(FirstBytes, self, one.kind, self.offer(one))
         factory: Callable[[], asyncio.Protocol] = first
         if one.tls is not None:
             self._ports.add(one.tls)

@@ -18,7 +18,7 @@ from typing import Any, Final, cast
 from quorate.node import logs
 from quorate.node.tls import contexts, policy
 from quorate.node.tls.failures import CLOSED, HANDSHAKE_TIMEOUT, NOT_TLS, Refusals, explain
-from quorate.node.tls.policy import PeerRefused, TlsFiles
+from quorate.node.tls.policy import PeerRefused, TlsSettings
 
 log = logs.named()
 
@@ -38,7 +38,7 @@ MakeProtocol = Callable[[str], asyncio.Protocol]
 class TlsPort:
     """State shared by the TLS connections of a worker: certificates, refused clients, handshakes in progress."""
 
-    def __init__(self, files: TlsFiles, alpn: list[str] = ALPN) -> None:
+    def __init__(self, files: TlsSettings, alpn: list[str] = ALPN) -> None:
         """Raises OSError, ssl.SSLError or ValueError if the files are not usable."""
         self.context = contexts.server_context(files, alpn)
         self.refusals = Refusals(log, "rejected connection on client endpoint")
@@ -64,7 +64,7 @@ class TlsPort:
 
 
 class Encrypted(asyncio.Transport, asyncio.Protocol):
-    """One TLS connection, from its first octet to its last."""
+    """One TLS connection, from its first byte to its last."""
 
     __slots__ = (
         "_app",
@@ -208,7 +208,7 @@ class Encrypted(asyncio.Transport, asyncio.Protocol):
             return f"[{peer[0]}]:{peer[1]}" if ":" in peer[0] else f"{peer[0]}:{peer[1]}"
         return "@"
 
-    # --- octets ------------------------------------------------------------------------------------------------------
+    # --- bytes -------------------------------------------------------------------------------------------------------
 
     def _read(self) -> None:
         """Deliver all data that can be decrypted, in one call."""

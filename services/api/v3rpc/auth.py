@@ -24,7 +24,7 @@ from quorate.api.calls.lanes import Lane
 from quorate.api.calls.protocols import Cancel, Done, response_of
 from quorate.api.calls.ring import Ring
 from quorate.api.credentials.passwords import Passwords
-from quorate.api.v3rpc.permission import Permission
+from quorate.api.v3rpc.permission import PermissionCheck
 from quorate.proto.rpc_pb2 import (
     DESCRIPTOR,
     AuthenticateRequest,
@@ -67,7 +67,7 @@ class AuthService:
 
     def __init__(self, ring: Ring, passwords: Passwords, signer: JsonWebTokens | None = None) -> None:
         self._ring = ring
-        self._permission = Permission(ring)
+        self._permission = PermissionCheck(ring)
         self._passwords = passwords
         self._signer = signer
         self._tasks: set[asyncio.Task[bytes]] = set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from quorate.api.calls.dispatch import CallLimits, Context, Responses, Route, StreamRoute, Work
+from quorate.api.calls.dispatch import CallClass, CallLimits, Context, Responses, Route, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.lanes import Lane
 from quorate.api.calls.limiter import is_health_key
@@ -41,7 +41,7 @@ from quorate.wire.requests import (
 
 _PUT: Final = int(Op.PUT)  # looking up a member of an enum is slow in Python 3.11
 _RANGE: Final = int(Op.RANGE)
-_WRITE, _READ, _LIST, _PROBE = map(int, Work)
+_WRITE, _READ, _LIST, _PROBE = map(int, CallClass)
 
 
 def _write(_body: bytes) -> int:

@@ -11,8 +11,8 @@ from quorate.api.calls.dispatch import Context, Responses, Route, StreamRoute
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.protocols import CallStream, Cancel, Done, StreamDone
 from quorate.api.calls.ring import Ring
-from quorate.api.v3rpc.permission import Permission
-from quorate.api.v3rpc.snapshot import Download
+from quorate.api.v3rpc.permission import PermissionCheck
+from quorate.api.v3rpc.snapshot import SnapshotCall
 from quorate.node.process import scoreboard
 from quorate.proto.rpc_pb2 import (
     AlarmRequest,
@@ -35,7 +35,7 @@ class MaintenanceService:
         self._ring = ring
         self._database = database
         self._callers = callers
-        self._permission = Permission(ring)
+        self._permission = PermissionCheck(ring)
         self._version = version
 
     def routes(self) -> dict[str, Route]:
@@ -54,7 +54,7 @@ class MaintenanceService:
         return {"/etcdserverpb.Maintenance/Snapshot": StreamRoute(self.snapshot, serves_learner=True)}
 
     def snapshot(self, context: Context, responses: Responses, done: StreamDone) -> CallStream:
-        return Download(self._ring, self._callers, context, responses, done)
+        return SnapshotCall(self._ring, self._callers, context, responses, done)
 
     def alarm(self, body: bytes, context: Context, done: Done, expires_at: float | None) -> Cancel | None:
         AlarmRequest.FromString(body)

@@ -14,7 +14,7 @@ from quorate.wire.identity import Need
 from quorate.wire.messages import Op
 
 
-class Permission:
+class PermissionCheck:
     """Asks storage even while auth is off. A cached state could miss that auth was just enabled."""
 
     def __init__(self, ring: Ring) -> None:

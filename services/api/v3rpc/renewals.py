@@ -38,7 +38,7 @@ class RenewalStream(Protocol):
         """Report that the renewals of these leases failed."""
 
 
-class Batch:
+class RenewalBatch:
     """The renewals of one command."""
 
     __slots__ = ("cancel_timer", "counts", "fields", "ids", "streams")
@@ -57,7 +57,7 @@ class Renewals:
     def __init__(self, ring: Ring) -> None:
         self._ring = ring
         self._known: dict[bytes, tuple[int, bytes]] = {}
-        self._batch = Batch()
+        self._batch = RenewalBatch()
         self._waiting = 0  # renewals without an answer, those of `_batch` included
 
     def add(self, stream: RenewalStream, body: bytes) -> None:
@@ -90,7 +90,7 @@ class Renewals:
         batch = self._batch
         if not batch.ids:
             return
-        self._batch = Batch()
+        self._batch = RenewalBatch()
         if batch.cancel_timer is not None:
             batch.cancel_timer()
 
@@ -118,7 +118,7 @@ class Renewals:
         return known
 
 
-def _answer(batch: Batch, response: bytes) -> None:
+def _answer(batch: RenewalBatch, response: bytes) -> None:
     """Compose the messages. They differ in the id and, if leases differ in it, in the TTL."""
     count = len(batch.ids)
     split = len(response) - 8 * count
@@ -129,7 +129,7 @@ def _answer(batch: Batch, response: bytes) -> None:
         _answer_each(batch, header, unpack_from(f"<{count}q", ttls))
 
 
-def _answer_alike(batch: Batch, header: bytes, ttl: int) -> None:
+def _answer_alike(batch: RenewalBatch, header: bytes, ttl: int) -> None:
     """Compose messages with one TTL and ids of one length: the bytes between two ids are always the same."""
     fields = batch.fields
     end = LeaseKeepAliveResponse(TTL=ttl).SerializeToString()
@@ -141,7 +141,7 @@ def _answer_alike(batch: Batch, header: bytes, ttl: int) -> None:
         at += of_stream
 
 
-def _answer_each(batch: Batch, header: bytes, ttls: tuple[int, ...]) -> None:
+def _answer_each(batch: RenewalBatch, header: bytes, ttls: tuple[int, ...]) -> None:
     starts: dict[int, bytes] = {}  # prefix and header by the length of the rest
     ends: dict[int, bytes] = {}  # TTL fields
     messages = []
@@ -160,7 +160,7 @@ def _answer_each(batch: Batch, header: bytes, ttls: tuple[int, ...]) -> None:
         at += of_stream
 
 
-def _refuse(batch: Batch, error: EtcdError) -> None:
+def _refuse(batch: RenewalBatch, error: EtcdError) -> None:
     at = 0
     for stream, count in zip(batch.streams, batch.counts, strict=True):
         stream.refused(tuple(batch.ids[at : at + count]), error)

@@ -36,7 +36,7 @@ CUT_SHORT: Final = "quorate: the member could not read its database to the end, 
 _numbers = count(1)
 
 
-class Download:
+class SnapshotCall:
     """One Snapshot call."""
 
     def __init__(self, ring: Ring, callers: Callers, context: Context, responses: Responses, done: StreamDone) -> None:

@@ -24,7 +24,7 @@ from functools import lru_cache, partial
 from itertools import pairwise
 from typing import Final, Protocol
 
-from quorate.api.calls.watches import MESSAGE_PREFIX, PLACES_MAX, Census, Interest, Response, Watches
+from quorate.api.calls.watches import MESSAGE_PREFIX, PLACES_MAX, Interest, Response, WatcherCounts, Watches
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
@@ -223,8 +223,8 @@ class WatchCall:
         self._backlogs.clear()
         self.is_blocked = True
 
-    def census(self) -> Census:
-        return Census(len(self._watchers), self._lost + sum(map(len, self._behind)), len(self._queue))
+    def census(self) -> WatcherCounts:
+        return WatcherCounts(len(self._watchers), self._lost + sum(map(len, self._behind)), len(self._queue))
 
     def tick(self) -> None:
         """A progress notification is due."""

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from quorate.backup import catalog
-from quorate.backup.archive import Archive, BadFile, is_history, is_segment
-from quorate.backup.catalog import HistoryCatalog, Point, Segment, time_text
+from quorate.backup.archive import Archive, BadBackupFile, is_history, is_segment
+from quorate.backup.catalog import BackupSegment, HistoryCatalog, Point, time_text
 from quorate.backup.restore import replay
 from quorate.backup.restore.replay import Reached, Undated
 from quorate.node.places import RESTORED_FROM
@@ -31,10 +31,10 @@ class Restoration:
     history: str = ""  # or its end; empty if the place has only one
     piece: str = ""  # a `Header.name`: nothing after this piece counts
     bad: dict[str, str] = field(default_factory=dict)
-    chosen: tuple[HistoryCatalog, Segment] | None = None
+    chosen: tuple[HistoryCatalog, BackupSegment] | None = None
     reached: Reached = Reached(0, 0)  # noqa: RUF009 - immutable
 
-    def choose(self) -> tuple[HistoryCatalog, Segment]:
+    def choose(self) -> tuple[HistoryCatalog, BackupSegment]:
         """Unreachable unless one history is meant, and it has the point. Reads no file of another history."""
         history = HistoryCatalog(self.archive, self._history_name(), self.bad)
         segment = self._up_to_piece(history) if self.piece else history.segment_for(self.point)
@@ -54,7 +54,7 @@ class Restoration:
                 assert self.point.time_ms is not None
                 text = f"the state of {time_text(self.point.time_ms)} is not known exactly: {reason}"
                 raise _unreachable(f"{text}; give another time, or --revision", [history]) from None
-            except BadFile as error:
+            except BadBackupFile as error:
                 self.bad[error.name] = str(error)
                 for left in target.parent.iterdir():
                     left.unlink()
@@ -78,14 +78,14 @@ class Restoration:
             raise _unreachable(reason, catalog.histories(self.archive, {}))
         return named[0]
 
-    def _up_to_piece(self, history: HistoryCatalog) -> Segment | None:
+    def _up_to_piece(self, history: HistoryCatalog) -> BackupSegment | None:
         _, name, number = self.piece.split("/")
         segment = history.segments.get(name)
         if segment is None or segment.last.number < int(number):
             return None
         try:
             segment = replace(segment, last=self.archive.header(history.name, name, int(number)))
-        except BadFile as error:
+        except BadBackupFile as error:
             raise Unreachable(str(error)) from None
         return segment if segment.covers(self.point) else None
 

@@ -13,13 +13,13 @@ from tempfile import TemporaryFile
 from typing import IO, Final, NamedTuple
 
 from quorate.backup import pieces
-from quorate.backup.archive import Archive, BadFile, full_name
-from quorate.backup.catalog import Point, Segment, time_text
+from quorate.backup.archive import Archive, BadBackupFile, full_name
+from quorate.backup.catalog import BackupSegment, Point, time_text
 from quorate.backup.pieces import Header, Period
 from quorate.proto import kv_pb2
 from quorate.storage.backup import changes, etcd_reader, moments_backup, restoration
 from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
-from quorate.storage.backup.changes import EVERYTHING, KEYS, LEASES, META, MOMENTS, TABLES, Step
+from quorate.storage.backup.changes import EVERYTHING, KEYS, LEASES, META, MOMENTS, TABLES, ChangeStep
 from quorate.storage.backup.etcd_writer import LEASE_ID_TAG, NUMBER, TTL_TAG, lease_key
 from quorate.storage.db.records import integer_field
 from quorate.wire import system
@@ -48,7 +48,7 @@ class Reached(NamedTuple):
     doubt: Period | None = None  # leases, users and the v2 API are those of its beginning, and changed within it
 
 
-def write_database(archive: Archive, segment: Segment, point: Point, target: Path) -> Reached:
+def write_database(archive: Archive, segment: BackupSegment, point: Point, target: Path) -> Reached:
     """Write the database of a point that the segment covers. BadFile names a file that is missing or damaged."""
     base, way = segment.way()
     name, copy = full_name(base.history, base.segment), target.with_name("full.tmp")
@@ -56,14 +56,14 @@ def write_database(archive: Archive, segment: Segment, point: Point, target: Pat
         path = archive.full_file(name, copy)
         with etcd_reader.opened(path) as file, TemporaryFile(dir=target.parent) as spool:
             if dict(file.items(META)).get(b"consistent_index") != NUMBER.pack(base.position.applied_index):
-                raise BadFile(name, "is the full backup of another moment")
+                raise BadBackupFile(name, "is the full backup of another moment")
             overlay = Overlay(file, base, spool)
             with closing(_read_pieces(archive, base.history, way)) as read:
                 replay = _Replay(overlay, base, segment.first, point, read)
                 reached = replay.run()
             etcd_reader.write_database(overlay, target)
     except BboltError as error:
-        raise BadFile(name, f"is damaged: {error}") from None
+        raise BadBackupFile(name, f"is damaged: {error}") from None
     finally:
         copy.unlink(missing_ok=True)
     _check(target, replay.applied, reached.revision)
@@ -100,15 +100,15 @@ class _Replay:
         later = self._apply_up_to_point()
         if point.time_ms is not None:
             later = self._apply_recorded(point.time_ms, later)
-        whole: Step | None = None
-        with suppress(BadFile):
+        whole: ChangeStep | None = None
+        with suppress(BadBackupFile):
             whole = next((step for step in later if step.is_whole), None)
         overlay.add_leases(whole)
         if point.time_ms is not None:
             self._check_time(point.time_ms, later)
         return Reached(overlay.time_ms, overlay.revision, self._headers[-1].name, self._doubt(whole))
 
-    def _apply_up_to_point(self) -> Iterator[Step]:
+    def _apply_up_to_point(self) -> Iterator[ChangeStep]:
         """Returns the later steps."""
         overlay, point = self._overlay, self._point
         for header, body in self._read:
@@ -126,12 +126,12 @@ class _Replay:
                 break
         return iter(())
 
-    def _further_steps(self) -> Iterator[Step]:
+    def _further_steps(self) -> Iterator[ChangeStep]:
         for header, body in self._read:
             self._headers.append(header)
             yield from pieces.unpack_steps(body)
 
-    def _apply_recorded(self, time_ms: int, later: Iterator[Step]) -> Iterator[Step]:
+    def _apply_recorded(self, time_ms: int, later: Iterator[ChangeStep]) -> Iterator[ChangeStep]:
         """With --record-changes, add the changes that were recorded in the point's second and seen after it, as
         `quoratectl get --at` counts them. Returns the remaining steps.
         """
@@ -145,7 +145,7 @@ class _Replay:
                     self._overlay.add_leases(step)
         return later
 
-    def _check_time(self, time_ms: int, later: Iterator[Step]) -> None:
+    def _check_time(self, time_ms: int, later: Iterator[ChangeStep]) -> None:
         for since_ms, until_ms in (period for header in self._headers for period in header.unseen):
             if since_ms < time_ms <= until_ms:
                 raise Undated(
@@ -153,11 +153,11 @@ class _Replay:
                     f"{time_text(until_ms)}, which follow revision {self._overlay.revision} or precede it"
                 )
         if not self._headers[0].clock:  # release 0.3.0 kept its segment when the clock was stepped
-            with suppress(BadFile):
+            with suppress(BadBackupFile):
                 if any(step.time_ms < time_ms - SEEN_MS for step in later):
                     raise Undated(f"the clock of {self._headers[0].member} was stepped back over this time")
 
-    def _doubt(self, whole: Step | None) -> Period | None:
+    def _doubt(self, whole: ChangeStep | None) -> Period | None:
         overlay = self._overlay
         time_ms = overlay.time_ms if self._point.time_ms is None else self._point.time_ms
         if whole is None:
@@ -201,7 +201,7 @@ class Overlay:
             return chain((item for item in self._file.items(MOMENTS) if _revision(item[0]) <= revision), self._moments)
         return iter(sorted(self._tables[bucket].items()))
 
-    def last_recorded(self, step: Step, unix_s: int) -> int:
+    def last_recorded(self, step: ChangeStep, unix_s: int) -> int:
         """The revision up to which the changes of the next step were recorded in this second or earlier."""
         rows = {
             _revision(key): moments_backup.time_of(value)
@@ -211,13 +211,13 @@ class Overlay:
         rows = {self.revision + 1: self.recorded_s} | rows
         return next((revision - 1 for revision, time_s in rows.items() if not 0 < time_s <= unix_s), step.revision)
 
-    def apply_keys(self, step: Step, revision: int) -> None:
+    def apply_keys(self, step: ChangeStep, revision: int) -> None:
         """Apply the records of a step up to a revision, and nothing else."""
         if self.revision < (revision := min(revision, step.revision)):
             edits = [edit for edit in step.edits if edit[0] in (KEYS, MOMENTS) and _revision(edit[1]) <= revision]
-            self.apply(Step(step.time_ms, revision, False, edits))
+            self.apply(ChangeStep(step.time_ms, revision, False, edits))
 
-    def apply(self, step: Step) -> None:
+    def apply(self, step: ChangeStep) -> None:
         records: list[Item] = []
         for bucket, key, value in step.edits:
             if bucket == KEYS and value is not None:
@@ -235,7 +235,7 @@ class Overlay:
         if step.edits:
             self.time_ms, self.revision = step.time_ms, step.revision
 
-    def changes_tables(self, whole: Step) -> bool:
+    def changes_tables(self, whole: ChangeStep) -> bool:
         """Whether the next whole step changes leases, users or the v2 API."""
         after = {name: dict(self._tables[name]) for name in TABLES}
         for bucket, key, value in whole.edits:
@@ -243,7 +243,7 @@ class Overlay:
                 _edit(after[bucket], key, value)
         return any(content != self._tables[name] for name, content in after.items())
 
-    def add_leases(self, whole: Step | None) -> None:
+    def add_leases(self, whole: ChangeStep | None) -> None:
         """Add the leases of keys that were put after the last whole step. The next whole step has their TTLs."""
         leases = self._tables[LEASES]
         wanted = {lease_key(lease): lease for lease in self._leased.values() if lease}

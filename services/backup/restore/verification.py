@@ -16,15 +16,15 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import quorate.node.process.lean_protobuf  # noqa: F401 - before protobuf is imported
-from quorate.backup.archive import Archive, BadFile, full_name
-from quorate.backup.catalog import HistoryCatalog, Point, Segment, state_of
+from quorate.backup.archive import Archive, BadBackupFile, full_name
+from quorate.backup.catalog import BackupSegment, HistoryCatalog, Point, state_of
 from quorate.backup.restore import replay
 from quorate.backup.restore.choice import Restoration, Unreachable
 from quorate.backup.targets import sentence, spare_bytes
 from quorate.node.process import lifecycle
 from quorate.node.settings import config as configuration
 from quorate.storage.backup import changes, restoration
-from quorate.storage.backup.changes import ChangeSource, Content, Position, Unreadable
+from quorate.storage.backup.changes import ChangeSource, Content, HistoryPosition, Unreadable
 from quorate.storage.db import schema, scrub
 from quorate.wire import system
 
@@ -87,7 +87,7 @@ def _restore_newest(job: Restoration, database: Path, scratch: Path) -> dict[str
     return report
 
 
-def _check_room(segment: Segment, scratch: Path) -> None:
+def _check_room(segment: BackupSegment, scratch: Path) -> None:
     base = segment
     while base.full_bytes is None and base.parent is not None:
         base = base.parent
@@ -96,7 +96,7 @@ def _check_room(segment: Segment, scratch: Path) -> None:
         raise OSError(errno.ENOSPC, f"the member's disk lacks {needed >> 20} MiB to spare for a trial restore")
 
 
-def _original(database: Path, position: Position) -> Original | None:
+def _original(database: Path, position: HistoryPosition) -> Original | None:
     """None if the member has not reached the position in time, or has compacted it."""
     deadline = system.clock.monotonic() + CATCH_UP_S
     with suppress(Unreadable, *schema.READING_FAILED), closing(ChangeSource(database)) as source:
@@ -119,7 +119,7 @@ def _read_all(archive: Archive, history: str, bad: dict[str, str]) -> int:
     def check(read: Callable[[], object]) -> None:
         try:
             read()
-        except BadFile as error:
+        except BadBackupFile as error:
             bad[error.name] = str(error)
 
     files = 0

@@ -18,7 +18,7 @@ PAUSE_S: Final = 300.0  # of a fallback that lagged as well: the target is slow 
 MARKS_MAX: Final = 4000
 
 
-class Backlog:
+class IndexTimes:
     """When this member first had each log index. No index counts as younger than it is."""
 
     def __init__(self, since: float) -> None:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from math import inf
 from typing import Any, Final
 
-from quorate.backup.shipping.duty import Backlog
+from quorate.backup.shipping.duty import IndexTimes
 from quorate.backup.shipping.timestamps import Timestamps
 from quorate.node.places import TIMESTAMPS_FILE
 from quorate.node.settings.config import Config
@@ -33,7 +33,7 @@ class Observer:
         self.latest: Confirmation | None = None  # until the first, the database may be one that storage rejects
         self._confirm = confirm
         self._source = ChangeSource(config.database_path)
-        self._backlog = Backlog(since)
+        self._backlog = IndexTimes(since)
         self._lock = system.threads.Lock()
         self._applied_index = 0  # may be ahead of the database, whose rows wait for a checkpoint or for room
         self._led_at = -inf

@@ -13,12 +13,12 @@ from contextlib import suppress
 from enum import Enum, auto
 
 from quorate.backup import relatives
-from quorate.backup.archive import Archive, BadFile, KeyMissing, cluster_of, is_history, new_history
+from quorate.backup.archive import Archive, BadBackupFile, KeyMissing, cluster_of, is_history, new_history
 from quorate.backup.pieces import Header
 from quorate.backup.shipping.observer import Observer
 from quorate.node.places import RESTORED_FROM
 from quorate.storage.backup import changes
-from quorate.storage.backup.changes import ChangeSource, Overtaken, Position
+from quorate.storage.backup.changes import ChangesCompacted, ChangeSource, HistoryPosition
 
 
 class Relation(Enum):
@@ -54,7 +54,7 @@ class OwnHistory:
                 head = self._archive.head(self.name, known)
             except KeyMissing:
                 raise
-            except BadFile:
+            except BadBackupFile:
                 return None
             is_ours = cluster_of(self.name) == self._cluster_id
             if is_ours and (head is None or self._compare(head.position) is not Relation.FOREIGN):
@@ -62,13 +62,13 @@ class OwnHistory:
             self.leave()
         return self._search()
 
-    def prove(self, position: Position) -> Relation:
+    def prove(self, position: HistoryPosition) -> Relation:
         """Compare all live records with a position. Reads the whole history table, in short transactions."""
         if (relation := self._compare(position)) is not Relation.OWN:
             return relation
         try:
             own = changes.position_at(self._source.transaction, position.applied_index, position.revision)
-        except Overtaken:
+        except ChangesCompacted:
             return Relation.COMPACTED
         return Relation.OWN if own.digest == position.digest else Relation.FOREIGN
 
@@ -117,7 +117,7 @@ class OwnHistory:
                 raise each.head
         return None
 
-    def _compare(self, position: Position) -> Relation:
+    def _compare(self, position: HistoryPosition) -> Relation:
         """The cheap part of `prove`: OWN means that nothing speaks against it."""
         with self._source.transaction() as connection:
             marks = changes.marks_of(connection)

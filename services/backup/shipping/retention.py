@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from quorate.backup.archive import Archive, BadFile
+from quorate.backup.archive import Archive, BadBackupFile
 
 
 def prune(archive: Archive, history: str, since_ms: int, full_backups: int) -> list[str]:
@@ -20,7 +20,7 @@ def prune(archive: Archive, history: str, since_ms: int, full_backups: int) -> l
     parents: dict[str, str] = {}  # of the segments without a full backup
     begun_ms: dict[str, int] = {}  # of those with one
     for segment in segments:
-        with suppress(BadFile):
+        with suppress(BadBackupFile):
             header = archive.header(history, segment, 0)
             if archive.full_bytes(history, segment) is None:
                 parents[segment] = header.parent_segment

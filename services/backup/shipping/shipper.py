@@ -12,7 +12,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
-from quorate.backup.archive import Archive, BadFile, BrokenChain, KeyMissing, full_name, segment_after
+from quorate.backup.archive import Archive, BadBackupFile, BrokenChain, KeyMissing, full_name, segment_after
 from quorate.backup.jobs import in_background
 from quorate.backup.note import Note
 from quorate.backup.pieces import Header
@@ -20,7 +20,7 @@ from quorate.backup.shipping import full_backup, retention
 from quorate.backup.shipping.duty import Duty
 from quorate.backup.shipping.observer import Confirm, Observer
 from quorate.backup.shipping.own_history import OwnHistory, Relation
-from quorate.backup.shipping.survey import IDLE_INTERVALS, Survey
+from quorate.backup.shipping.survey import IDLE_INTERVALS, TargetSurvey
 from quorate.backup.shipping.writer import Writer
 from quorate.backup.targets import sentence
 from quorate.node import logs
@@ -30,7 +30,7 @@ from quorate.node.problem_log import ProblemLog
 from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes
-from quorate.storage.backup.changes import ChangeSource, Overtaken, Unreadable
+from quorate.storage.backup.changes import ChangesCompacted, ChangeSource, Unreadable
 from quorate.wire import system
 
 RETRY_S: Final = 0.5  # between two looks at a target that lags, and after its first failure
@@ -76,7 +76,7 @@ class Shipper:
             lag_s = max(0.0, around.clock.time() - note.lags_since_ms / 1000) if note.lags_since_ms else 0.0
             self.state.covered_at = self._now() - lag_s
         self.observer = Observer(config, around.confirm, self.state.covered_at, around.clock)
-        self.survey = Survey(archive, self.state, self._interval_s, around.clock)
+        self.survey = TargetSurvey(archive, self.state, self._interval_s, around.clock)
         self._source = ChangeSource(config.database_path)
         self._history = OwnHistory(archive, self._source, self.observer, note.history)
         self._duty = Duty(self._interval_s, around.dice.random())
@@ -167,7 +167,7 @@ class Shipper:
         if self._history.name and self._now() >= max(self._retry_at, self.survey.looked_at + self._idle_s):
             try:
                 self._record(self._archive.head(self._history.name, self.survey.head))
-            except BadFile as error:
+            except BadBackupFile as error:
                 self._fail(str(error))
 
     def _stand_by(self) -> None:
@@ -287,7 +287,7 @@ class Shipper:
             try:
                 with self._source.transaction() as connection:
                     writer.read(connection, complete_ms)
-            except Overtaken:
+            except ChangesCompacted:
                 log.warn("compaction has passed the backup; a full backup follows", revision=self.state.revision)
                 self._is_overtaken, writer.is_behind = True, False
 
@@ -341,7 +341,7 @@ class Shipper:
             self._history.head(None)  # KeyMissing if another member has begun to encrypt
         if self._is_requested:  # the operator accepts that earlier files are lost
             writer.fields["has_lost_files"] = False
-        with suppress(Overtaken), ExitStack() as unused:  # the next read is overtaken too
+        with suppress(ChangesCompacted), ExitStack() as unused:  # the next read is overtaken too
             complete_ms = self.observer.timestamps.complete_ms
             with self._source.transaction() as connection:
                 writer.read(connection, complete_ms)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from math import inf
 from typing import Any, Final
 
-from quorate.backup.archive import Archive, BadFile, Base, Verdict
+from quorate.backup.archive import Archive, BadBackupFile, BaseBackup, Verdict
 from quorate.backup.pieces import Header
 from quorate.node.backup_state import BackupState
 
@@ -19,12 +19,12 @@ AUDIT_INTERVALS: Final = 30
 AUDITED_PIECES_S: Final = 100  # a long segment is audited less often: listing it costs requests
 
 
-class Survey:
+class TargetSurvey:
     """For one thread; others may read the attributes. Methods raise OSError and KeyMissing."""
 
     def __init__(self, archive: Archive, state: BackupState, interval_s: float, clock: Any) -> None:
         self.head: Header | None = None  # the newest piece
-        self.base: Base | None = None  # the full backup that leads to it
+        self.base: BaseBackup | None = None  # the full backup that leads to it
         self.restorable_index = 0
         self.verdict = Verdict()
         self.moved_at: float = clock.monotonic()  # when the head last changed
@@ -73,7 +73,7 @@ class Survey:
             self._stored_verdict = stored
             self.note_verdict(stored)
 
-    def _audit(self, head: Header) -> Base | None:
+    def _audit(self, head: Header) -> BaseBackup | None:
         """A full backup whose size has changed is damaged."""
         if (base := self._archive.base(head)) is not None and self._sizes[0] != base.header.segment:
             self._sizes = base.header.segment, base.size_bytes
@@ -85,7 +85,7 @@ class Survey:
         """
         revisions: dict[str, int] = {}
         for end in head.predecessors if head.began_empty else ():
-            with suppress(BadFile):
+            with suppress(BadBackupFile):
                 other = self._archive.head(end.partition("/")[0])
                 if other is not None and other.name == end and other.position.revision > 1:
                     revisions[other.history] = other.position.revision

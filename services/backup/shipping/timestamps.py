@@ -16,7 +16,7 @@ from pathlib import Path
 from struct import Struct
 from typing import Any, Final, NamedTuple
 
-from quorate.storage.backup.changes import Marks
+from quorate.storage.backup.changes import Watermarks
 from quorate.wire import system
 
 TIMESTAMPS_MAX: Final = 36_000  # an hour of a busy cluster; then every two become one
@@ -77,7 +77,7 @@ class Timestamps:
             self._offset_s = wall - after
             return Reading(self._epoch, int(wall * 1000))
 
-    def note(self, marks: Marks) -> Reading:
+    def note(self, marks: Watermarks) -> Reading:
         """Record what the database has now."""
         with self._lock:
             now = self.now()

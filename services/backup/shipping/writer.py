@@ -75,7 +75,7 @@ class Writer:
         before = self._follower.position
         seen = self._timestamps.after(before.applied_index)
         steps = self._follower.read(
-            connection, [changes.Timestamp(each.time_ms, each.revision) for each in seen], now_ms
+            connection, [changes.RevisionTime(each.time_ms, each.revision) for each in seen], now_ms
         )
         self.is_behind = bool(steps) and not steps[-1].is_whole
         if steps:

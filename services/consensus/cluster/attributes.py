@@ -26,7 +26,7 @@ class AttributePublisher:
     """Repeats the proposals until they are in the log."""
 
     def __init__(
-        self, replica: Replica, gate: Gate, name: str, client_urls: list[str], on_published: Callable[[], None]
+        self, replica: Replica, gate: LevelWatch, name: str, client_urls: list[str], on_published: Callable[[], None]
     ) -> None:
         self._replica = replica
         self._gate = gate
@@ -96,7 +96,7 @@ def new_cluster_version(current: str, known: Set[int | None]) -> str:
     return "" if wanted == current else wanted
 
 
-class Gate:
+class LevelWatch:
     """Watches which members know the level of features that the cluster uses (`wire.levels`).
 
     It goes by the hello of each connected member, so a downgraded member counts as what it is now.

@@ -15,14 +15,14 @@ from typing import Final, NamedTuple
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.wrappers_pb2 import StringValue
 
-from quorate.consensus.cluster.attributes import Gate
+from quorate.consensus.cluster.attributes import LevelWatch
 from quorate.consensus.cluster.handover import transfer_leadership
 from quorate.consensus.loop.reads import DirectReads, Reads
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.members import membership as format_of
 from quorate.consensus.members.membership import Member, Membership, derive_member_id
 from quorate.consensus.members.rules import Rules, check_add, check_remove, check_urls_free, checked_urls
-from quorate.consensus.peers.frames import Call, CallReply
+from quorate.consensus.peers.frames import CallReply, ForwardedCall
 from quorate.consensus.raft.messages import NOBODY, ConfChange, ConfChangeKind, EntryKind, Refusal
 from quorate.node import logs
 from quorate.proto import rpc_pb2 as rpc
@@ -84,7 +84,13 @@ class ClusterCalls:
     """Answers CLUSTER_CALLs of the api workers, and calls forwarded by other members."""
 
     def __init__(
-        self, replica: Replica, rules: Rules, gate: Gate, reads: Reads, direct_reads: DirectReads, reports: Reports
+        self,
+        replica: Replica,
+        rules: Rules,
+        gate: LevelWatch,
+        reads: Reads,
+        direct_reads: DirectReads,
+        reports: Reports,
     ) -> None:
         self.promotions = Promotions()
         self._replica = replica
@@ -113,7 +119,7 @@ class ClusterCalls:
 
         self.perform(ClusterOp(op), body[CLUSTER_CALL.size :], answer)
 
-    def on_peer_call(self, message: Call | CallReply) -> None:
+    def on_peer_call(self, message: ForwardedCall | CallReply) -> None:
         """Handle a call forwarded by another member, or the answer to a call forwarded by this one."""
         replica = self._replica
         if isinstance(message, CallReply):
@@ -347,7 +353,7 @@ class ClusterCalls:
             self._number += 1
             deadline = system.clock.monotonic() + replica.times.request_s
             self._passed_on[self._number] = (answer, deadline)
-            replica.network.send(Call(replica.id, core.leader_id, core.term, self._number, op, body))
+            replica.network.send(ForwardedCall(replica.id, core.leader_id, core.term, self._number, op, body))
             replica.schedule()
             return True
 

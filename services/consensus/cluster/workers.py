@@ -8,7 +8,7 @@ leader nor a login.
 from __future__ import annotations
 
 from quorate.consensus.loop.replica import Replica
-from quorate.consensus.peers.frames import Call
+from quorate.consensus.peers.frames import ForwardedCall
 from quorate.node import logs
 from quorate.wire import limits
 from quorate.wire.levels import LIMITS
@@ -49,7 +49,7 @@ class Workers:
         if member_id == replica.id:
             self.deliver(member_id, message)
         elif (replica.network.level_of(member_id) or 0) >= LIMITS.level:
-            replica.network.send(Call(replica.id, member_id, replica.core.term, 0, ClusterOp.CLIENTS, message))
+            replica.network.send(ForwardedCall(replica.id, member_id, replica.core.term, 0, ClusterOp.CLIENTS, message))
             replica.schedule()
 
     def deliver(self, from_id: int, message: bytes) -> None:

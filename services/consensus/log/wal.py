@@ -27,7 +27,7 @@ from quorate.consensus.log.wal_format import (
     STATE_BYTES,
     Base,
     DamagedLog,
-    Scan,
+    SegmentContent,
     SegmentHeader,
     Tail,
     encode_batch,
@@ -330,7 +330,7 @@ class Wal:
         return segment
 
     def _read(self, paths: list[Path], keep_kinds: frozenset[int]) -> None:
-        previous: Scan | None = None
+        previous: SegmentContent | None = None
         kept: set[int] = set()
         for path in paths:
             descriptor = system.disk.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -376,12 +376,12 @@ class Wal:
         self._last_batch = 0, b""
         self.sync(descriptor)
 
-    def _cuts_for_nothing(self, header: SegmentHeader, scan: Scan, previous: Scan | None) -> bool:
+    def _cuts_for_nothing(self, header: SegmentHeader, scan: SegmentContent, previous: SegmentContent | None) -> bool:
         """True if the last segment was created to replace entries but is empty. The old entries are still valid."""
         is_empty = scan.batch == header.batch and not header.reset
         return is_empty and previous is not None and header.base.index < self.last_index
 
-    def _join(self, path: Path, header: SegmentHeader, previous: Scan | None) -> None:
+    def _join(self, path: Path, header: SegmentHeader, previous: SegmentContent | None) -> None:
         """Check that `header` continues the segments before it."""
         if previous is None or header.reset:
             self._positions = Positions(header.base)
@@ -420,7 +420,7 @@ class Wal:
         self._voided.clear()
         sync_directory(self.directory)
 
-    def _adopt(self, header: SegmentHeader, scan: Scan) -> None:
+    def _adopt(self, header: SegmentHeader, scan: SegmentContent) -> None:
         self._seq = header.seq
         for place in scan.places:
             self._positions.add(place.index, place.term, place.chain, Position(header.seq, place.offset, place.size))

@@ -227,7 +227,7 @@ class Tail(Enum):
 
 
 @dataclass(slots=True)
-class Scan:
+class SegmentContent:
     """The content of a segment."""
 
     places: list[Place]  # in the order written; a later entry replaces all earlier ones with the same or a higher index
@@ -239,9 +239,9 @@ class Scan:
     last: int = HEADER_BYTES  # offset of the last valid batch; equal to `end` if there is none
 
 
-def scan_segment(file: str, data: Readable, header: SegmentHeader) -> Scan:
+def scan_segment(file: str, data: Readable, header: SegmentHeader) -> SegmentContent:
     """Read all valid batches of a segment. DamagedLog if a synced batch is damaged."""
-    scan = Scan([], None, header.base, header.batch, HEADER_BYTES, Tail.CLEAN)
+    scan = SegmentContent([], None, header.base, header.batch, HEADER_BYTES, Tail.CLEAN)
     chains = {header.base.index: header.base.chain}
     while True:
         end = _scan_batch(file, data, header.nonce, scan, chains)
@@ -252,7 +252,7 @@ def scan_segment(file: str, data: Readable, header: SegmentHeader) -> Scan:
     return scan
 
 
-def _scan_batch(file: str, data: Readable, nonce: int, scan: Scan, chains: dict[int, int]) -> int | None:
+def _scan_batch(file: str, data: Readable, nonce: int, scan: SegmentContent, chains: dict[int, int]) -> int | None:
     """Add the next batch to `scan`. Returns its end, or None if no complete batch follows."""
     offset = scan.end
     places: list[Place] = []
@@ -288,7 +288,7 @@ def _scan_batch(file: str, data: Readable, nonce: int, scan: Scan, chains: dict[
     return offset + record.size
 
 
-def _classify_tail(file: str, data: Readable, nonce: int, scan: Scan) -> Tail:
+def _classify_tail(file: str, data: Readable, nonce: int, scan: SegmentContent) -> Tail:
     """Decide whether the data after the last valid batch was ever acknowledged."""
     needle = _NONCE.pack(nonce)
     tail = Tail.TORN if data[scan.end : scan.end + len(needle)] == needle else Tail.CLEAN

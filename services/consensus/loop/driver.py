@@ -30,7 +30,7 @@ from quorate.consensus.loop.snapshots import SnapshotSender
 from quorate.consensus.loop.storage_stream import Disk, StorageStream
 from quorate.consensus.loop.swap_wait import SwapWait
 from quorate.consensus.members.membership import KnownMembers, Membership, known_membership
-from quorate.consensus.peers.frames import Call, CallReply, ConditionMessage, PeerMessage
+from quorate.consensus.peers.frames import CallReply, ConditionMessage, ForwardedCall, PeerMessage
 from quorate.consensus.peers.handshake import Hello
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import NOBODY, Entry, EntryKind, Heartbeat, InstallSnapshot, Ready, Refusal
@@ -47,13 +47,13 @@ STORAGE_S_MAX: Final = 10.0  # a starting member waits for storage before it vot
 _BATCH: Final = int(EntryKind.BATCH)
 
 
-class Observer(Protocol):
+class DriverObserver(Protocol):
     """The member's tasks beside the log; `member.LocalMember` in production."""
 
     def on_local_message(self, channel: Channel, kind: int, body: bytes) -> None:
         """Handle a message of a neighbour that does not concern the log."""
 
-    def on_peer_message(self, message: Call | CallReply | ConditionMessage) -> None:
+    def on_peer_message(self, message: ForwardedCall | CallReply | ConditionMessage) -> None:
         """Handle a message of another member that is not Raft's."""
 
     def on_tick(self, now: float) -> None:
@@ -74,7 +74,7 @@ class Driver:
         loop: asyncio.AbstractEventLoop,
         endpoint: Endpoint,
         network: Network,
-        observer: Observer,
+        observer: DriverObserver,
         disk: Disk,
         core: RaftCore,
         members: KnownMembers,

@@ -16,16 +16,16 @@ from quorate.consensus.loop.replica import Replica
 from quorate.consensus.loop.storage_stream import StorageStream
 from quorate.consensus.members.membership import Membership
 from quorate.consensus.peers.frames import (
-    Call,
     CallReply,
     ConditionMessage,
     ConditionQuery,
     ConditionReply,
+    ForwardedCall,
     PeerMessage,
     SnapshotAck,
     SnapshotChunk,
     SnapshotEnd,
-    SnapshotMeta,
+    SnapshotStart,
 )
 from quorate.consensus.raft.messages import (
     Append,
@@ -50,8 +50,8 @@ log = logs.named("raft")
 
 # Tuples, because `isinstance` checks them much faster than unions.
 _PROMISED: Final = (Vote, PreVote, Append)  # messages answered with a vote or an acknowledgement
-_BESIDE_RAFT: Final = (Call, CallReply, ConditionQuery, ConditionReply)
-_OF_SNAPSHOTS: Final = (SnapshotMeta, SnapshotChunk, SnapshotAck, SnapshotEnd)
+_BESIDE_RAFT: Final = (ForwardedCall, CallReply, ConditionQuery, ConditionReply)
+_OF_SNAPSHOTS: Final = (SnapshotStart, SnapshotChunk, SnapshotAck, SnapshotEnd)
 
 
 class Intake:
@@ -64,7 +64,7 @@ class Intake:
         space: LogSpace,
         stream: StorageStream,
         news: CommitNews,
-        on_message: Callable[[Call | CallReply | ConditionMessage], None],
+        on_message: Callable[[ForwardedCall | CallReply | ConditionMessage], None],
     ) -> None:
         """`on_message` handles the messages that are not Raft's."""
         # The log may lack entries that storage has applied: do not vote or acknowledge yet.

@@ -53,7 +53,7 @@ _WAITS: Final = (Refusal.NO_LEADER, Refusal.TRANSFERRING, Refusal.NOT_LEADER)
 
 
 @dataclass(slots=True)
-class Waiting:
+class HeldChunk:
     """A chunk and its sender. Times are monotonic seconds."""
 
     channel: Channel
@@ -74,7 +74,7 @@ class Sent(NamedTuple):
 
     term: int  # in which it was proposed
     ref: int
-    chunks: list[Waiting]
+    chunks: list[HeldChunk]
 
 
 class Proposals:
@@ -86,10 +86,10 @@ class Proposals:
         self._timeout_s = timeout_s
         self._propose = propose
         self._arrivals = 0
-        self._open: list[Waiting] = []
-        self._held: list[Waiting] = []  # in the order of arrival
+        self._open: list[HeldChunk] = []
+        self._held: list[HeldChunk] = []  # in the order of arrival
         self._held_bytes = 0
-        self._queried: dict[tuple[int, int, int], Waiting] = {}  # held chunks with an open question, by name
+        self._queried: dict[tuple[int, int, int], HeldChunk] = {}  # held chunks with an open question, by name
         self._is_due = False  # the next turn takes the way of the held chunks
         self._ref = first_ref
         self._sent: dict[bytes, Sent] = {}  # by the header of the first chunk, oldest first
@@ -106,7 +106,7 @@ class Proposals:
     def add(self, channel: Channel, body: bytes, now: float) -> None:
         """Add a chunk of an api worker to the next entry."""
         self._arrivals += 1
-        self._open.append(Waiting(channel, body, self._arrivals, now + self._timeout_s, now))
+        self._open.append(HeldChunk(channel, body, self._arrivals, now + self._timeout_s, now))
 
     def add_delayed(self, channel: Channel, body: bytes, now: float) -> None:
         """Add a chunk of an api worker that waited for an unknown time before it was read."""
@@ -184,7 +184,7 @@ class Proposals:
     def expire(self, now: float) -> None:
         """Drop chunks that have timed out. Those that wait for a leader are refused."""
 
-        def is_late(waiting: Waiting) -> bool:
+        def is_late(waiting: HeldChunk) -> bool:
             if waiting.deadline >= now and waiting.queried_at + ANSWER_S >= now:
                 return False
             self.refuse(waiting.channel, waiting.body, errors.TIMEOUT)
@@ -208,7 +208,7 @@ class Proposals:
 
     # --- chunks that wait ---
 
-    def _hold(self, chunks: list[Waiting]) -> None:
+    def _hold(self, chunks: list[HeldChunk]) -> None:
         for waiting in chunks:
             if self._held_bytes + len(waiting.body) > HELD_BYTES_MAX:
                 self.refuse(waiting.channel, waiting.body, errors.TOO_MANY_REQUESTS)
@@ -216,7 +216,7 @@ class Proposals:
                 insort(self._held, waiting, key=attrgetter("order"))
                 self._held_bytes += len(waiting.body)
 
-    def _release(self, is_over: Callable[[Waiting], bool]) -> None:
+    def _release(self, is_over: Callable[[HeldChunk], bool]) -> None:
         kept = []
         for waiting in self._held:
             if is_over(waiting):
@@ -226,7 +226,7 @@ class Proposals:
                 kept.append(waiting)
         self._held = kept
 
-    def _drops(self, waiting: Waiting, term: int) -> bool:
+    def _drops(self, waiting: HeldChunk, term: int) -> bool:
         """Whether a held chunk must never be proposed. A sender that waits for it gets a refusal."""
         _, _, worker, commands, number, _ = CHUNK.unpack_from(waiting.body)
         is_outdated = worker == STORAGE_WORKER and number & TERM_BITS not in (0, term_mark(term))
@@ -235,7 +235,7 @@ class Proposals:
             return True
         return not commands
 
-    def _query(self, waiting: Waiting, now: float) -> None:
+    def _query(self, waiting: HeldChunk, now: float) -> None:
         if waiting.queried_at == inf:
             waiting.queried_at = now
             self._queried[waiting.name] = waiting
@@ -243,7 +243,7 @@ class Proposals:
 
     # --- entries on their way ---
 
-    def _propose_all(self, chunks: list[Waiting], term: int, is_sole_voter: bool) -> None:
+    def _propose_all(self, chunks: list[HeldChunk], term: int, is_sole_voter: bool) -> None:
         """Propose the chunks in entries of limited size. After a refusal, the rest shares it."""
         start = 0
         while start < len(chunks):
@@ -254,7 +254,7 @@ class Proposals:
                 return
             start = end
 
-    def _propose_entry(self, chunks: list[Waiting], term: int, is_sole_voter: bool) -> Refusal | None:
+    def _propose_entry(self, chunks: list[HeldChunk], term: int, is_sole_voter: bool) -> Refusal | None:
         payload = chunks[0].body if len(chunks) == 1 else b"".join([waiting.body for waiting in chunks])
         self._ref += 1
         refusal = self._propose(payload, self._ref)
@@ -281,20 +281,20 @@ class Proposals:
         """Forget an entry that is committed, or may be."""
         self._final_order = max(self._final_order, self._forget(header)[-1].order)
 
-    def _withdraw(self, header: bytes) -> list[Waiting]:
+    def _withdraw(self, header: bytes) -> list[HeldChunk]:
         """Forget an entry that will never be committed, and return its chunks."""
         chunks = self._forget(header)
         for waiting in chunks:
             waiting.wanted_at = -inf
         return chunks
 
-    def _forget(self, header: bytes) -> list[Waiting]:
+    def _forget(self, header: bytes) -> list[HeldChunk]:
         sent = self._sent.pop(header)
         del self._headers[sent.ref]
         self._sent_bytes -= _size(sent.chunks)
         return sent.chunks
 
-    def _turn_down(self, chunks: list[Waiting], refusal: Refusal) -> None:
+    def _turn_down(self, chunks: list[HeldChunk], refusal: Refusal) -> None:
         if refusal in _WAITS:
             self._hold(chunks)
             return
@@ -307,11 +307,11 @@ def _name_of(chunk: bytes) -> tuple[int, int, int]:
     return worker, incarnation, number
 
 
-def _size(chunks: list[Waiting]) -> int:
+def _size(chunks: list[HeldChunk]) -> int:
     return sum([len(waiting.body) for waiting in chunks])
 
 
-def _entry_end(chunks: list[Waiting], start: int) -> int:
+def _entry_end(chunks: list[HeldChunk], start: int) -> int:
     """The end of the longest run from `start` that keeps the limits of a chunk. The first one always fits."""
     commands = size = 0
     for end in range(start, len(chunks)):

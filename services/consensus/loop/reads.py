@@ -20,7 +20,7 @@ WAITING_MAX: Final = 100_000  # chunks and requests
 PAUSE_TICKS: Final = 20  # without a new permission after a change was requested
 
 
-class Read(NamedTuple):
+class PendingRead(NamedTuple):
     """A chunk of reads, or a request of this process with a callback."""
 
     channel: Channel | None
@@ -37,24 +37,24 @@ class Reads:
         self.late = 0  # of the failed ones: not confirmed in time
         self._timeout_s = timeout_s
         self._ctx = 0
-        self._new: list[Read] = []
-        self._requested: dict[int, list[Read]] = {}
+        self._new: list[PendingRead] = []
+        self._requested: dict[int, list[PendingRead]] = {}
         self._on_index: Callable[[int], None] | None = None  # takes the next read index that is asked for
         self._on_index_of: tuple[int, Callable[[int], None]] | None = (
             None  # the same once it was asked for, with its ctx
         )
-        self._confirmed: deque[tuple[int, list[Read]]] = deque()  # by read index, ascending
+        self._confirmed: deque[tuple[int, list[PendingRead]]] = deque()  # by read index, ascending
 
     def add(self, channel: Channel, body: bytes, now: float) -> None:
         """Add a chunk of reads."""
         if len(self._new) >= WAITING_MAX:
-            self._refuse(Read(channel, body, 0.0, None), errors.TOO_MANY_REQUESTS.id)
+            self._refuse(PendingRead(channel, body, 0.0, None), errors.TOO_MANY_REQUESTS.id)
             return
-        self._new.append(Read(channel, body, now + self._timeout_s, None))
+        self._new.append(PendingRead(channel, body, now + self._timeout_s, None))
 
     def when_current(self, then: Callable[[], None], now: float) -> None:
         """Call `then` after everything committed up to now was handed to storage; never if that takes too long."""
-        self._new.append(Read(None, b"", now + self._timeout_s, then))
+        self._new.append(PendingRead(None, b"", now + self._timeout_s, then))
 
     def when_known(self, on_index: Callable[[int], None]) -> None:
         """Call `on_index` with the current commit index or a later one, as soon as a quorum has confirmed it.
@@ -125,7 +125,7 @@ class Reads:
             for read in self._confirmed.popleft()[1]:
                 self._refuse(read, errors.TIMEOUT.id)
 
-    def _refuse(self, read: Read, error_id: int) -> None:
+    def _refuse(self, read: PendingRead, error_id: int) -> None:
         self.failed += 1
         self.late += error_id == errors.TIMEOUT.id
         if read.channel is not None:

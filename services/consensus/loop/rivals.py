@@ -30,7 +30,7 @@ from quorate.node.process.lifecycle import OperatorError
 MARK: Final = "second-history"  # in the log's directory; holds the evidence
 
 
-class Origin(NamedTuple):
+class HistoryStart(NamedTuple):
     """The beginning of a member's history."""
 
     is_recent: bool  # `Start.begins_history`
@@ -48,7 +48,7 @@ class Evidence(NamedTuple):
 class Rivals:
     """The knowledge with which one member judges the hellos of others."""
 
-    def __init__(self, own_id: int, membership: Membership, origin: Origin) -> None:
+    def __init__(self, own_id: int, membership: Membership, origin: HistoryStart) -> None:
         """`membership` includes the whole log."""
         self._own_id = own_id
         self._cluster_id = membership.cluster_id

@@ -11,7 +11,7 @@ from quorate.consensus.members.membership import Membership
 from quorate.consensus.raft.messages import NOBODY
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.node import logs
-from quorate.wire.messages import Kind, Role
+from quorate.wire.messages import Kind, RoleReport
 from quorate.wire.sockets import Channel, Endpoint
 
 log = logs.named("raft")
@@ -85,7 +85,7 @@ class RoleReports:
             elif before[member_id].is_learner and not member.is_learner:
                 log.info("promote member", promoted_member_id=name)
 
-    def _note_leader(self, role: Role) -> None:
+    def _note_leader(self, role: RoleReport) -> None:
         own_id = f"{self._member_id:x}"
         if role.leader_id == NOBODY:
             log.warn("lost leader", local_member_id=own_id, term=role.term)
@@ -99,10 +99,10 @@ class RoleReports:
             )
         self._leader_changed(role.leader_id)
 
-    def _role_now(self) -> Role:
+    def _role_now(self) -> RoleReport:
         core, membership = self._core, self._members.current
         own = membership.members.get(self._member_id)
-        return Role(
+        return RoleReport(
             membership.cluster_id,
             self._member_id,
             core.term,

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from quorate.consensus.log import loss_mark
 from quorate.consensus.log.wal import Wal
-from quorate.consensus.loop.rivals import Origin
+from quorate.consensus.loop.rivals import HistoryStart
 from quorate.consensus.members.membership import KnownMembers, Meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.peers.snapshot_transfer import delete_received, received_path
@@ -44,7 +44,7 @@ from quorate.wire.messages import (
 )
 from quorate.wire.sockets import Channel
 
-_KIND_OF: Final = {int(kind): int(messages.EntryKind[kind.name]) for kind in EntryKind}  # by kind in the log
+_KIND_OF: Final = {int(kind): int(messages.AppliedKind[kind.name]) for kind in EntryKind}  # by kind in the log
 
 
 class Disk(NamedTuple):
@@ -56,7 +56,7 @@ class Disk(NamedTuple):
     snapshots_path: Path
     is_new: bool  # this process created the log
     is_recovering: bool  # the log replaces a damaged one
-    origin: Origin = Origin(False, False, False)
+    origin: HistoryStart = HistoryStart(False, False, False)
     delivered: MutableSequence[int] | None = None  # `scoreboard.delivered`, which outlives this process
 
 
@@ -233,16 +233,16 @@ class StorageStream:
         """True if storage can continue at its position. False if that is unknown yet, or if it must start again."""
         core, applied = self._core, self._applied
         match compare_history(core, applied, self._log_start is LogStart.EMPTY, self.cluster_index):
-            case Verdict.SAME:
+            case Comparison.SAME:
                 if found := self._contradiction():
                     self._disown(found)
                 return not found
-            case Verdict.AHEAD:
+            case Comparison.AHEAD:
                 return False
-            case Verdict.OTHER:
+            case Comparison.OTHER:
                 self._disown(f"its last entry, {applied.index} of term {applied.term}, is not in the log")
                 return False
-            case Verdict.LOST:
+            case Comparison.LOST:
                 if self._log_start is LogStart.FOUNDED or core.conf_state.members() <= {core.id}:
                     raise self._replaced_log(applied.index)
                 loss = f"storage has applied entry {applied.index} of term {applied.term}, and the log ends at "
@@ -327,7 +327,7 @@ class Applied(NamedTuple):
     term: int
 
 
-class Verdict(Enum):
+class Comparison(Enum):
     """The result of comparing a database with the log."""
 
     SAME = "same"  # the log continues the database, or the database is so old that a snapshot replaces it
@@ -349,7 +349,7 @@ def contradiction(core: RaftCore, cluster_id: int, lineage: Lineage) -> str:
     return ""
 
 
-def compare_history(core: RaftCore, applied: Applied, is_new_log: bool, cluster_index: int | None) -> Verdict:
+def compare_history(core: RaftCore, applied: Applied, is_new_log: bool, cluster_index: int | None) -> Comparison:
     """Compare the last entry applied by the database with the log.
 
     `is_new_log` is True if the log started empty beside this database, so that it may lack entries which the database
@@ -357,10 +357,10 @@ def compare_history(core: RaftCore, applied: Applied, is_new_log: bool, cluster_
     unknown.
     """
     if not applied.index:
-        return Verdict.SAME
+        return Comparison.SAME
     term = core.term_at(applied.index)
     if term == applied.term or applied.index < core.first_index - 1:
-        return Verdict.SAME
+        return Comparison.SAME
     if applied.index <= core.commit_index or (cluster_index is not None and cluster_index < applied.index):
-        return Verdict.OTHER
-    return Verdict.AHEAD if is_new_log else Verdict.LOST
+        return Comparison.OTHER
+    return Comparison.AHEAD if is_new_log else Comparison.LOST

@@ -18,7 +18,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from quorate.consensus.peers.frames import Decoder, FrameDamaged, PeerMessage
+from quorate.consensus.peers.frames import FrameDamaged, FrameDecoder, PeerMessage
 from quorate.consensus.peers.handshake import HEAD_BYTES_MAX, BadRequest, Hello, pack_hello, parse_status
 from quorate.node import listen_sockets
 from quorate.node.process.lifecycle import OperatorError
@@ -226,7 +226,7 @@ class PeerStream:
         self,
         loop: asyncio.AbstractEventLoop,
         connection: socket.socket,
-        decoder: Decoder,
+        decoder: FrameDecoder,
         buffer_bytes_max: int,
         on_messages: Callable[[list[PeerMessage]], None],
         on_close: Callable[[PeerStream, str], None],

@@ -95,7 +95,7 @@ class FrameDamaged(Exception):
     """The received data is not a valid frame. The rest of the connection cannot be trusted."""
 
 
-class Call(NamedTuple):
+class ForwardedCall(NamedTuple):
     """A cluster call, forwarded to the leader."""
 
     from_id: int
@@ -107,7 +107,7 @@ class Call(NamedTuple):
 
 
 class CallReply(NamedTuple):
-    """The leader's answer to a Call."""
+    """The leader's answer to a ForwardedCall."""
 
     from_id: int
     to_id: int
@@ -135,7 +135,7 @@ class ConditionReply(NamedTuple):
     is_well: bool  # see `handover.Fitness`
 
 
-class SnapshotMeta(NamedTuple):
+class SnapshotStart(NamedTuple):
     """The start of a snapshot stream, with a JSON description of the snapshot (see `snapshots`)."""
 
     from_id: int
@@ -174,7 +174,9 @@ class SnapshotEnd(NamedTuple):
 
 
 ConditionMessage = ConditionQuery | ConditionReply
-PeerMessage = Message | Call | CallReply | ConditionMessage | SnapshotMeta | SnapshotChunk | SnapshotAck | SnapshotEnd
+PeerMessage = (
+    Message | ForwardedCall | CallReply | ConditionMessage | SnapshotStart | SnapshotChunk | SnapshotAck | SnapshotEnd
+)
 
 _REFUSALS = list(Refusal)
 _REFUSAL_NUMBERS = {refusal: number for number, refusal in enumerate(_REFUSALS)}
@@ -215,7 +217,7 @@ def _body(message: PeerMessage) -> tuple[FrameType, list[bytes]]:
             return FrameType.FORWARD, [_FORWARD.pack(message.ref, message.kind), message.payload]
         case ForwardRefused():
             return FrameType.FORWARD_REFUSED, [_REFUSED.pack(message.ref, _REFUSAL_NUMBERS[message.refusal])]
-        case Call():
+        case ForwardedCall():
             return FrameType.CALL, [_CALL.pack(message.number, message.op), message.body]
         case CallReply():
             return FrameType.CALL_REPLY, [_CALL.pack(message.number, message.error_id), message.body]
@@ -223,7 +225,7 @@ def _body(message: PeerMessage) -> tuple[FrameType, list[bytes]]:
             return FrameType.CONDITION_QUERY, []
         case ConditionReply():
             return FrameType.CONDITION, [_CONDITION.pack(message.applied_index, message.is_well)]
-        case SnapshotMeta():
+        case SnapshotStart():
             return FrameType.SNAPSHOT_META, [message.body]
         case SnapshotChunk():
             return FrameType.SNAPSHOT_CHUNK, [_CHUNK.pack(message.offset, message.crc), message.data]
@@ -291,11 +293,11 @@ _PARSERS: Final[dict[int, Callable[[int, int, int, bytes], PeerMessage]]] = {
     FrameType.READ_RESP: _fixed(ReadResp, _TWO),
     FrameType.FORWARD: _with_rest(Forward, _FORWARD),
     FrameType.FORWARD_REFUSED: _refused,
-    FrameType.CALL: _with_rest(Call, _CALL),
+    FrameType.CALL: _with_rest(ForwardedCall, _CALL),
     FrameType.CALL_REPLY: _with_rest(CallReply, _CALL),
     FrameType.CONDITION_QUERY: _fixed(ConditionQuery, Struct("")),
     FrameType.CONDITION: _fixed(ConditionReply, _CONDITION),
-    FrameType.SNAPSHOT_META: _with_rest(SnapshotMeta, Struct("")),
+    FrameType.SNAPSHOT_META: _with_rest(SnapshotStart, Struct("")),
     FrameType.SNAPSHOT_CHUNK: _with_rest(SnapshotChunk, _CHUNK),
     FrameType.SNAPSHOT_ACK: _fixed(SnapshotAck, _U64),
     FrameType.SNAPSHOT_END: _fixed(SnapshotEnd, _U64),
@@ -303,7 +305,7 @@ _PARSERS: Final[dict[int, Callable[[int, int, int, bytes], PeerMessage]]] = {
 
 
 @dataclass(slots=True)
-class Decoder:
+class FrameDecoder:
     """Decodes a stream of frames. Accepts only frames of this cluster, from `peer_id` to `own_id`."""
 
     cluster_id: int

@@ -30,7 +30,7 @@ from quorate.consensus.peers.handshake import (
     parse_hello,
     parse_request,
 )
-from quorate.consensus.peers.transport import Peers, PeerSettings, Receiver
+from quorate.consensus.peers.transport import PeerReceiver, Peers, PeerSettings
 from quorate.node import logs
 from quorate.node.tls.failures import Refusals, explain
 from quorate.node.tls.policy import PeerRefused
@@ -64,7 +64,7 @@ class PeerPort:
         loop: asyncio.AbstractEventLoop,
         settings: PeerSettings,
         peers: Peers,
-        receiver: Receiver,
+        receiver: PeerReceiver,
         handlers: Handlers,
         listeners: list[tuple[socket.socket, bool]],
     ) -> None:

@@ -29,13 +29,13 @@ from quorate.consensus.log.segments import FILE_MODE
 from quorate.consensus.members.membership import Member, Membership, json_object, membership_from_json, membership_json
 from quorate.consensus.peers.connections import DialRefused
 from quorate.consensus.peers.frames import (
-    Decoder,
     FrameDamaged,
+    FrameDecoder,
     PeerMessage,
     SnapshotAck,
     SnapshotChunk,
     SnapshotEnd,
-    SnapshotMeta,
+    SnapshotStart,
     encode,
 )
 from quorate.consensus.peers.handshake import SNAPSHOT, BadRequest, Hello
@@ -143,7 +143,7 @@ class FrameSocket:
         connection.settimeout(STALL_TIMEOUT_S)
         self._connection = connection
         self._cluster_id = cluster_id
-        self._decoder = Decoder(cluster_id, peer_id, own_id)
+        self._decoder = FrameDecoder(cluster_id, peer_id, own_id)
         self._arrived: list[PeerMessage] = []
 
     def send(self, message: PeerMessage) -> None:
@@ -186,7 +186,7 @@ def _connect(dial: Dial, urls: tuple[str, ...], hello: Hello) -> socket.socket:
 
 def _send_file(frames: FrameSocket, way: tuple[int, int, int], snapshot: Snapshot) -> None:
     described = Described(snapshot.index, snapshot.term, snapshot.size, snapshot.name, snapshot.membership)
-    frames.send(SnapshotMeta(*way, described.pack()))
+    frames.send(SnapshotStart(*way, described.pack()))
     position = acknowledged = _acknowledged(frames)
     started, begun_at = system.clock.monotonic(), position
     with snapshot.path.open("rb") as file:
@@ -263,7 +263,7 @@ class SnapshotReceiver:
 
     def _receive_file(self, frames: FrameSocket, hello: Hello) -> None:
         meta = frames.receive()
-        if not isinstance(meta, SnapshotMeta):
+        if not isinstance(meta, SnapshotStart):
             raise ValueError("the stream does not begin with what it holds")
         described = Described.unpack(meta.body)
         index, size, membership = described.index, described.size, described.membership

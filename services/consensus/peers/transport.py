@@ -27,7 +27,7 @@ from typing import Final, Protocol
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers import snapshot_transfer
 from quorate.consensus.peers.connections import Contexts, DialRefused, PeerStream, VerifyPeer, dial, tune
-from quorate.consensus.peers.frames import Call, CallReply, Decoder, PeerMessage, encode
+from quorate.consensus.peers.frames import CallReply, ForwardedCall, FrameDecoder, PeerMessage, encode
 from quorate.consensus.peers.handshake import BULK, URGENT, BadRequest, Hello
 from quorate.consensus.peers.snapshot_transfer import Snapshot
 from quorate.consensus.raft.messages import Append, Forward
@@ -45,10 +45,10 @@ RETRY_S_MAX: Final = 1.0
 ABSENT_RETRY_S: Final = 0.2  # while no process answers at the address; a member that starts alone waits for this
 COMPLAINTS_MAX: Final = 16  # more than there are different errors
 
-_BULKY = (Append, Forward, Call, CallReply)
+_BULKY = (Append, Forward, ForwardedCall, CallReply)
 
 
-class Receiver(Protocol):
+class PeerReceiver(Protocol):
     """The member behind the connections; the driver in production."""
 
     @property
@@ -89,7 +89,7 @@ class PeerSettings:
 
 
 @dataclass(slots=True)
-class Link:
+class PeerLink:
     """An outgoing stream to one member, connected or not."""
 
     kind: str
@@ -106,8 +106,11 @@ class Peer:
 
     id: int
     urls: tuple[str, ...]
-    links: dict[str, Link] = field(
-        default_factory=lambda: {URGENT: Link(URGENT, URGENT_BUFFER_BYTES_MAX), BULK: Link(BULK, BULK_BUFFER_BYTES_MAX)}
+    links: dict[str, PeerLink] = field(
+        default_factory=lambda: {
+            URGENT: PeerLink(URGENT, URGENT_BUFFER_BYTES_MAX),
+            BULK: PeerLink(BULK, BULK_BUFFER_BYTES_MAX),
+        }
     )
     next_url: int = 0
     complaints: set[str] = field(default_factory=set)  # logged connection errors since the last success
@@ -128,7 +131,7 @@ class Peers:
         settings: PeerSettings,
         membership: Membership,
         started: Set[int],
-        receiver: Callable[[], Receiver],
+        receiver: Callable[[], PeerReceiver],
         on_removed: Callable[[], None],
     ) -> None:
         """The log knows the members in `started` as started. `receiver` is not called before the first `update`."""
@@ -242,7 +245,7 @@ class Peers:
 
     # --- dialling ---
 
-    def _dial(self, peer: Peer, link: Link) -> None:
+    def _dial(self, peer: Peer, link: PeerLink) -> None:
         if self._closed or link.dialling or self.peers.get(peer.id) is not peer:
             return
         link.dialling = True
@@ -256,7 +259,7 @@ class Peers:
         arguments = (peer, link, url, hello)
         system.threads.Thread(target=self._dial_in_thread, args=arguments, name="dial", daemon=True).start()
 
-    def _dial_in_thread(self, peer: Peer, link: Link, url: str, hello: Hello) -> None:
+    def _dial_in_thread(self, peer: Peer, link: PeerLink, url: str, hello: Hello) -> None:
         outcome: socket.socket | Exception
         try:
             outcome = self._settings.dial(url, hello)
@@ -265,7 +268,7 @@ class Peers:
         with contextlib.suppress(RuntimeError):  # the loop has stopped meanwhile
             self._loop.call_soon_threadsafe(self._dialled, peer, link, url, outcome)
 
-    def _dialled(self, peer: Peer, link: Link, url: str, outcome: socket.socket | Exception) -> None:
+    def _dialled(self, peer: Peer, link: PeerLink, url: str, outcome: socket.socket | Exception) -> None:
         link.dialling = False
         gone = self._closed or self.peers.get(peer.id) is not peer
         if isinstance(outcome, socket.socket):
@@ -300,14 +303,14 @@ class Peers:
         peer.complaints.add(complaint)
         log.warn("failed to dial peer", remote_peer_id=f"{peer.id:x}", url=url, error=reason)
 
-    def _retry(self, peer: Peer, link: Link) -> None:
+    def _retry(self, peer: Peer, link: PeerLink) -> None:
         link.timer = self._loop.call_later(link.retry_s, self._dial, peer, link)
         link.retry_s = min(link.retry_s * 2, RETRY_S_MAX)
 
-    def _connected(self, peer: Peer, link: Link, connection: socket.socket) -> None:
+    def _connected(self, peer: Peer, link: PeerLink, connection: socket.socket) -> None:
         tune(connection, self._settings.silence_ms)
         link.retry_s = RETRY_S
-        decoder = Decoder(self.membership.cluster_id, peer.id, self._settings.member_id)
+        decoder = FrameDecoder(self.membership.cluster_id, peer.id, self._settings.member_id)
         on_close = partial(self._lost, peer, link)
         link.outgoing = PeerStream(
             self._loop, connection, decoder, link.buffer_bytes_max, self._receiver().enqueue, on_close
@@ -316,7 +319,7 @@ class Peers:
             peer.complaints.clear()
         self._update_active(peer)
 
-    def _lost(self, peer: Peer, link: Link, stream: PeerStream, _reason: str) -> None:
+    def _lost(self, peer: Peer, link: PeerLink, stream: PeerStream, _reason: str) -> None:
         link.outgoing = None
         self._count(peer, stream)
         if not self._closed and self.peers.get(peer.id) is peer:
@@ -380,7 +383,7 @@ class Peers:
         if (previous := self._incoming.pop(key, None)) is not None:
             previous.close("replaced by a newer connection")
         self._levels[hello.from_id] = hello.level
-        decoder = Decoder(hello.cluster_id, hello.from_id, hello.to_id)
+        decoder = FrameDecoder(hello.cluster_id, hello.from_id, hello.to_id)
         bytes_max = BULK_BUFFER_BYTES_MAX if hello.kind == BULK else URGENT_BUFFER_BYTES_MAX
         on_close = partial(self._ended, key)
         self._incoming[key] = PeerStream(self._loop, connection, decoder, bytes_max, self._receiver().enqueue, on_close)

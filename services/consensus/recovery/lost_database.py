@@ -13,7 +13,7 @@ from quorate.consensus.cluster.calls import INDEX_BYTES
 from quorate.consensus.cluster.handover import successor, transfer_leadership
 from quorate.consensus.loop.replica import Replica
 from quorate.consensus.loop.storage_stream import StorageStream
-from quorate.consensus.peers.frames import Call
+from quorate.consensus.peers.frames import ForwardedCall
 from quorate.consensus.raft.messages import NOBODY
 from quorate.node import logs
 from quorate.node.process.lifecycle import OperatorError
@@ -82,6 +82,6 @@ class Rebuilding:
             transfer_leadership(replica, successor(replica))
         else:
             since = (core.first_index - 1).to_bytes(INDEX_BYTES, "little")
-            call = Call(replica.id, core.leader_id, core.term, 0, ClusterOp.SNAPSHOT, since)
+            call = ForwardedCall(replica.id, core.leader_id, core.term, 0, ClusterOp.SNAPSHOT, since)
             replica.network.send(call)
         replica.schedule()

@@ -31,7 +31,7 @@ from quorate.consensus.loop.storage_stream import StorageStream
 from quorate.consensus.members.membership import Member, Membership, Meta, pack_meta, unpack_meta
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import NOBODY, ConfState
-from quorate.consensus.recovery.replacement import Claim, Grant, NotGranted, SendClaim
+from quorate.consensus.recovery.replacement import Grant, NotGranted, ReplacementClaim, SendClaim
 from quorate.node import logs
 from quorate.node.disk import quarantine
 from quorate.node.disk.directories import sync_directory
@@ -51,7 +51,7 @@ COMPLAIN_S: Final = 10.0  # between two log lines about the same wait
 PROBLEM: Final = "quorate: this member lost its log and is recovering from the others"
 
 
-class Stopped(Exception):
+class StopRequested(Exception):
     """The node was asked to stop while it waited for the other members."""
 
 
@@ -61,7 +61,7 @@ class Hooks:
 
     send_claim: SendClaim
     is_stopping: Callable[[], bool] = lambda: False
-    on_wait: Callable[[Claim], None] = lambda _claim: None
+    on_wait: Callable[[ReplacementClaim], None] = lambda _claim: None
 
 
 def is_unfinished(directory: Path) -> bool:
@@ -115,7 +115,7 @@ def begin_anew(config: Config, segment_bytes: int) -> None:
 # --- asking ---
 
 
-def _remains(config: Config) -> tuple[Claim, list[str]]:
+def _remains(config: Config) -> tuple[ReplacementClaim, list[str]]:
     """The identity of this member, as far as it is still readable, and the urls of the others."""
     directory = config.wal_path
     cluster = own = NOBODY
@@ -132,7 +132,7 @@ def _remains(config: Config) -> tuple[Claim, list[str]]:
     for name, urls in config.initial_members.items():
         if name != config.name:
             others += [url for url in urls if url not in others]
-    return Claim(cluster, own, tuple(config.initial_advertise_peer_urls)), others
+    return ReplacementClaim(cluster, own, tuple(config.initial_advertise_peer_urls)), others
 
 
 def _ids_in_segments(directory: Path) -> tuple[int, int]:
@@ -145,7 +145,7 @@ def _ids_in_segments(directory: Path) -> tuple[int, int]:
     return NOBODY, NOBODY
 
 
-def _wait_for_grant(claim: Claim, urls: list[str], hooks: Hooks) -> Grant:
+def _wait_for_grant(claim: ReplacementClaim, urls: list[str], hooks: Hooks) -> Grant:
     """Ask the other members in turn until one grants a new id.
 
     Also ask the leader that they name. It may have joined after the last readable membership file was written.
@@ -155,7 +155,7 @@ def _wait_for_grant(claim: Claim, urls: list[str], hooks: Hooks) -> Grant:
         failures: list[str] = []
         for url in urls:  # the loop appends to it
             if hooks.is_stopping():
-                raise Stopped
+                raise StopRequested
             try:
                 return hooks.send_claim(url, claim)
             except NotGranted as error:

@@ -35,7 +35,7 @@ ANSWER_TIMEOUT_S: Final = 15.0
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class ReplacementClaim:
     """The identity of the requesting member. If its id is lost too, the peer urls identify it."""
 
     cluster_id: int  # 0 if unknown
@@ -53,7 +53,7 @@ class Grant:
     members: tuple[Member, ...]
 
 
-SendClaim = Callable[[str, Claim], Grant]
+SendClaim = Callable[[str, ReplacementClaim], Grant]
 
 
 class NotGranted(Exception):
@@ -69,7 +69,7 @@ def claim_sender(context: Contexts, timeout_s: float = ANSWER_TIMEOUT_S) -> Send
     https.
     """
 
-    def send(url: str, claim: Claim) -> Grant:
+    def send(url: str, claim: ReplacementClaim) -> Grant:
         response = ask_peer(url, timeout_s, context, "POST", REPLACE_PATH, _headers(claim))
         if response.status != HTTPStatus.OK:
             raise refusal(url, HTTPStatus(response.status), response.body)
@@ -90,7 +90,7 @@ def refusal(url: str, status: HTTPStatus, body: bytes) -> NotGranted:
     return NotGranted(f"{url} says that the leader is at {', '.join(urls)}", urls)
 
 
-def _headers(claim: Claim) -> dict[str, str]:
+def _headers(claim: ReplacementClaim) -> dict[str, str]:
     return {
         "X-Etcd-Cluster-ID": f"{claim.cluster_id:x}",
         "X-Server-From": f"{claim.lost_id:x}",
@@ -99,14 +99,14 @@ def _headers(claim: Claim) -> dict[str, str]:
     }
 
 
-def parse_claim(request: PeerRequest) -> Claim:
+def parse_claim(request: PeerRequest) -> ReplacementClaim:
     """Read a claim from the headers. BadRequest if they are invalid."""
     try:
         cluster, lost = (int(request.headers[name], 16) for name in ("x-etcd-cluster-id", "x-server-from"))
         urls = request.headers["x-peerurls"]
     except (KeyError, ValueError) as error:
         raise BadRequest("the headers of a claim are incomplete") from error
-    return Claim(cluster, lost, tuple(url for url in urls.split(",") if url))
+    return ReplacementClaim(cluster, lost, tuple(url for url in urls.split(",") if url))
 
 
 def _unpack(fields: Any) -> Grant:
@@ -143,7 +143,7 @@ class Replacing:
         kind = "application/json" if status is HTTPStatus.OK else "text/plain; charset=utf-8"
         return pack_response(status, body, kind, self._replica.membership.cluster_id)
 
-    def _decide(self, claim: Claim, done: Future[tuple[HTTPStatus, bytes]]) -> None:
+    def _decide(self, claim: ReplacementClaim, done: Future[tuple[HTTPStatus, bytes]]) -> None:
         replica = self._replica
         membership = replica.membership
         lost = self._find(claim)
@@ -165,7 +165,7 @@ class Replacing:
             return HTTPStatus.SERVICE_UNAVAILABLE, b"no leader\n"
         return HTTPStatus.MISDIRECTED_REQUEST, json.dumps({"leader": list(leader.peer_urls)}).encode()
 
-    def _find(self, claim: Claim) -> Member | None:
+    def _find(self, claim: ReplacementClaim) -> Member | None:
         members = self._replica.membership.members
         if claim.lost_id in members:
             return members[claim.lost_id]
@@ -173,7 +173,7 @@ class Replacing:
         same = [member for member in members.values() if not urls.isdisjoint(member.peer_urls)]
         return max(same, key=lambda member: member.id) if same else None
 
-    def _replace(self, lost: Member, claim: Claim, done: Future[tuple[HTTPStatus, bytes]]) -> None:
+    def _replace(self, lost: Member, claim: ReplacementClaim, done: Future[tuple[HTTPStatus, bytes]]) -> None:
         replica = self._replica
         membership = replica.membership
         second = int(system.clock.time())

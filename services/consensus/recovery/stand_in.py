@@ -21,7 +21,7 @@ from quorate.wire.messages import (
     ClusterOp,
     Kind,
     Part,
-    Role,
+    RoleReport,
 )
 from quorate.wire.sockets import Address, Channel, Endpoint, Message
 
@@ -42,11 +42,11 @@ class StandIn:
         self._api_workers = api_workers
         self._problem = problem
         self._endpoint: Endpoint | None = None
-        self._role = Role(0, 0, 0, 0, 0, is_leader=False, is_learner=False)
+        self._role = RoleReport(0, 0, 0, 0, 0, is_leader=False, is_learner=False)
 
     def begin(self, cluster_id: int, member_id: int) -> None:
         """Connect to the neighbours. The ids are those of the damaged log, or 0 if they are lost too."""
-        self._role = Role(cluster_id, member_id, 0, 0, 0, is_leader=False, is_learner=False)
+        self._role = RoleReport(cluster_id, member_id, 0, 0, 0, is_leader=False, is_learner=False)
         self._run_path.mkdir(mode=0o700, parents=True, exist_ok=True)
         endpoint = self._endpoint = Endpoint(self._run_path, Address(Part.CONSENSUS))
         endpoint.when_opened(self._opened)

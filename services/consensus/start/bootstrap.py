@@ -27,7 +27,7 @@ from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import ConfState, EntryKind, HardState
 from quorate.consensus.recovery import lost_log
 from quorate.consensus.recovery.lost_log import Hooks
-from quorate.consensus.start.member_list import FetchMembers, Known, Patience, running_cluster
+from quorate.consensus.start.member_list import FetchMembers, Patience, ReportedMembers, running_cluster
 from quorate.node import logs
 from quorate.node.disk.space import is_full
 from quorate.node.process.lifecycle import OperatorError
@@ -302,7 +302,7 @@ def joined(config: Config, fetch: FetchMembers, patience: Patience) -> Meta:
     resolved = cache(_resolved_or_same)
     wanted = {name: sorted(map(resolved, urls)) for name, urls in config.initial_members.items()}
 
-    def own_in(known: Known) -> Member | None:
+    def own_in(known: ReportedMembers) -> Member | None:
         try:
             return _matched(known, wanted, resolved)[config.name]
         except OperatorError:
@@ -317,7 +317,9 @@ def joined(config: Config, fetch: FetchMembers, patience: Patience) -> Meta:
     return Meta(own.id, Membership(known.cluster_id, 0, ConfState(), members))
 
 
-def _matched(known: Known, wanted: Mapping[str, list[str]], resolved: Callable[[str], str]) -> dict[str, Member]:
+def _matched(
+    known: ReportedMembers, wanted: Mapping[str, list[str]], resolved: Callable[[str], str]
+) -> dict[str, Member]:
     """Match the running members with `--initial-cluster` by their urls. OperatorError unless both agree exactly."""
     prefix = f"error validating peerURLs {_described(known)}"
     if len(known.members) != len(wanted):
@@ -346,12 +348,12 @@ def _bracketed(words: Iterable[str]) -> str:
     return "[" + " ".join(words) + "]"
 
 
-def _described(known: Known) -> str:
+def _described(known: ReportedMembers) -> str:
     listed = " ".join(f"&{{ID:{m.id:x} PeerURLs:{_bracketed(m.peer_urls)} Name:{m.name}}}" for m in known.members)
     return f"{{ClusterID:{known.cluster_id:x} Members:[{listed}]}}"
 
 
-def refuse_founding(known: Known, own_urls: Iterable[str]) -> None:
+def refuse_founding(known: ReportedMembers, own_urls: Iterable[str]) -> None:
     """Raise OperatorError if the running cluster waits for the member at these URLs; warn if the member was started
     before.
 

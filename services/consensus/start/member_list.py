@@ -30,7 +30,7 @@ PAUSE_S: Final = 0.25
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class ReportedMembers:
     """The member list of a cluster, as reported by one member."""
 
     cluster_id: int
@@ -40,7 +40,7 @@ class Known:
 
 
 # (url of a peer, timeout); raises OSError or ValueError
-FetchMembers = Callable[[str, float], Known]
+FetchMembers = Callable[[str, float], ReportedMembers]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +53,11 @@ class Patience:
 
 
 def running_cluster(
-    peers: Mapping[str, list[str]], fetch: FetchMembers, own: Callable[[Known], Member | None], patience: Patience
-) -> Known:
+    peers: Mapping[str, list[str]],
+    fetch: FetchMembers,
+    own: Callable[[ReportedMembers], Member | None],
+    patience: Patience,
+) -> ReportedMembers:
     """The newest list that contains the new member; after the deadline the newest list of all.
 
     `peers` holds the urls of each other member. `own` returns the new member's entry in a list, or None if the list
@@ -90,19 +93,19 @@ def running_cluster(
         survey.query()
 
 
-def newest(lists: Iterable[Known]) -> Known:
+def newest(lists: Iterable[ReportedMembers]) -> ReportedMembers:
     """The first list with the highest index."""
     return max(lists, key=lambda known: known.index)
 
 
-def choice(lists: Iterable[Known], own: Callable[[Known], Member | None]) -> Known | None:
+def choice(lists: Iterable[ReportedMembers], own: Callable[[ReportedMembers], Member | None]) -> ReportedMembers | None:
     """The newest list that contains the new member; None if a newer list shows that the member was removed.
 
     In that case another member may have its address now.
     """
     last = newest(lists)
     present = {member.id for member in last.members}
-    best: tuple[tuple[int, bool], Known] | None = None
+    best: tuple[tuple[int, bool], ReportedMembers] | None = None
     for known in lists:
         member = own(known)
         if member is None or (member.id not in present and known.index < last.index):
@@ -113,7 +116,7 @@ def choice(lists: Iterable[Known], own: Callable[[Known], Member | None]) -> Kno
     return best[1] if best is not None else None
 
 
-def refuse_two_clusters(known: Mapping[str, Known]) -> None:
+def refuse_two_clusters(known: Mapping[str, ReportedMembers]) -> None:
     """Raise OperatorError if the answers come from different clusters."""
     if len({one.cluster_id for one in known.values()}) > 1:
         listed = ", ".join(f"{name} of {one.cluster_id:x}" for name, one in known.items())
@@ -124,7 +127,7 @@ class _Survey:
     """Asks all members, and keeps the last answer of each."""
 
     def __init__(self, peers: Mapping[str, list[str]], fetch: FetchMembers) -> None:
-        self.known: dict[str, Known] = {}
+        self.known: dict[str, ReportedMembers] = {}
         self.was_late = False  # a request timed out, so the member may answer given more time
         self._peers = peers
         self._fetch = fetch
@@ -147,7 +150,7 @@ class _Survey:
 def fetch_members(context: Contexts) -> FetchMembers:
     """Make a function that requests `/members` from a peer port; `context` is for https."""
 
-    def fetch(url: str, timeout_s: float) -> Known:
+    def fetch(url: str, timeout_s: float) -> ReportedMembers:
         response = ask_peer(url, timeout_s, context, "GET", "/members")
         if response.status != HTTPStatus.OK:
             raise ValueError(f"peer answered with status {response.status}")
@@ -158,6 +161,6 @@ def fetch_members(context: Contexts) -> FetchMembers:
         index = int(response.headers.get(MEMBERSHIP_INDEX, "0"))
         dialled = response.headers.get(REACHED)
         reached = None if dialled is None else frozenset(int(one, 16) for one in dialled.split())
-        return Known(cluster_id, [Member.from_json(fields) for fields in listed], index, reached)
+        return ReportedMembers(cluster_id, [Member.from_json(fields) for fields in listed], index, reached)
 
     return fetch

@@ -25,7 +25,7 @@ from quorate.consensus.recovery import lost_log
 from quorate.consensus.recovery.lost_log import Hooks
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.bootstrap import BOOTSTRAPPED_TIMEOUT_S, Start
-from quorate.consensus.start.member_list import FetchMembers, Known, Patience
+from quorate.consensus.start.member_list import FetchMembers, Patience, ReportedMembers
 from quorate.consensus.start.new_cluster import Survivor, force_new_cluster, inspect
 from quorate.node import logs
 from quorate.node.disk.directories import sync_directory
@@ -109,7 +109,7 @@ def _running_voters(survivor: Survivor, fetch: FetchMembers) -> list[str]:
     return [] if running and own is not None and runs(own) else running
 
 
-def _answer(urls: Iterable[str], fetch: FetchMembers) -> Known | None:
+def _answer(urls: Iterable[str], fetch: FetchMembers) -> ReportedMembers | None:
     for url in urls:
         with suppress(OSError, ValueError):
             return fetch(url, BOOTSTRAPPED_TIMEOUT_S)

@@ -9,7 +9,7 @@ from quorate.ctl.commands import CommandGroup, exactly
 from quorate.ctl.failures import Failure
 from quorate.ctl.keys.explore import show, size
 from quorate.ctl.output.visible import sentence
-from quorate.ctl.rest_calls import Answer, Rest
+from quorate.ctl.rest_calls import Answer, RestClient
 from quorate.ctl.settings import Settings
 
 LIST_S: Final = 120.0
@@ -24,7 +24,7 @@ backup = CommandGroup(
 @backup.subcommand("", name="list", takes=NO_WORDS)
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """Lists the periods that `quorateutl restore` can bring back."""
-    answer = Rest(settings, LIST_S).request("GET", "/backups")
+    answer = RestClient(settings, LIST_S).request("GET", "/backups")
     rows = [
         [
             history["id"],
@@ -43,14 +43,14 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
 @backup.subcommand("", takes=NO_WORDS)
 def now(settings: Settings, words: tuple[str, ...]) -> None:
     """Makes a full backup, and waits until it is stored."""
-    answer = Rest(settings, WORK_S).request("POST", "/backups")
+    answer = RestClient(settings, WORK_S).request("POST", "/backups")
     show(settings, answer, ["result"], [[f"stored revision {answer['revision']} as {answer['file']}"]])
 
 
 @backup.subcommand("", takes=NO_WORDS)
 def verify(settings: Settings, words: tuple[str, ...]) -> None:
     """Restores the backup on trial, compares it with the member, and checks every file."""
-    answer = Rest(settings, WORK_S).request("POST", "/backups/verify")
+    answer = RestClient(settings, WORK_S).request("POST", "/backups/verify")
     rows = [[sentence(problem)] for problem in answer["problems"]]
     if not rows:
         compared = f"with the member's hash {answer['hash']}" if "hash" in answer else "with the recorded digest"

@@ -14,7 +14,7 @@ from quorate.ctl.failures import Failure, bad_arguments
 from quorate.ctl.flags import number, text
 from quorate.ctl.keys.explore import show, size
 from quorate.ctl.output.visible import cell, sentence
-from quorate.ctl.rest_calls import Answer, Rest, bytes_of
+from quorate.ctl.rest_calls import Answer, RestClient, bytes_of
 from quorate.ctl.settings import Settings
 
 NONE: Final = "-"  # in the place of a user or a prefix
@@ -37,7 +37,7 @@ def clients(settings: Settings, words: tuple[str, ...], limit: int) -> None:
 
     A client is an address, a user and an API, with any number of connections.
     """
-    answer = Rest(settings).request("GET", f"/clients?limit={limit}")
+    answer = RestClient(settings).request("GET", f"/clients?limit={limit}")
     rows = [
         [
             *(_shown(each[name]) for name in ("member", "address", "user", "api")),
@@ -69,7 +69,7 @@ def disconnect(settings: Settings, words: tuple[str, ...], api: str) -> None:
     wanted = {"api": api} if api else {}
     if len(words) == 2:
         wanted["user"] = words[1]
-    answer = Rest(settings).request("DELETE", f"/clients/{quote(words[0], safe='')}?{urlencode(wanted)}")
+    answer = RestClient(settings).request("DELETE", f"/clients/{quote(words[0], safe='')}?{urlencode(wanted)}")
     _warn_of_silent(answer, "it may have kept connections")
     closed = answer["connections"]
     if not closed:
@@ -93,7 +93,7 @@ def set_(settings: Settings, words: tuple[str, ...], calls: int, **flags: str) -
     path, size_bytes = _path(words), _bytes(flags["bytes"] or "0")
     if calls < 0 or not (calls or size_bytes):
         raise bad_arguments("give --calls or --bytes above 0; `limit remove` lifts a limit")
-    rest = Rest(settings)
+    rest = RestClient(settings)
     if all(each["user"] != words[0] for each in rest.get("/clients", limit=LISTED_MAX)["clients"]):
         with suppress(ValueError):
             raise bad_arguments(f"{ip_address(words[0])} is an address, and a limit needs a user: `clients` lists them")
@@ -107,7 +107,7 @@ def set_(settings: Settings, words: tuple[str, ...], calls: int, **flags: str) -
 @limit.subcommand("", name="list", takes=exactly(0, "limit list takes no arguments"))
 def list_(settings: Settings, words: tuple[str, ...]) -> None:
     """Lists the limits."""
-    answer = Rest(settings).get("/limits")
+    answer = RestClient(settings).get("/limits")
     rows = [
         [_shown(each["user"]), str(each["calls_per_s"] or NONE), size(rate) if (rate := each["bytes_per_s"]) else NONE]
         for each in answer["limits"]
@@ -119,7 +119,7 @@ def list_(settings: Settings, words: tuple[str, ...]) -> None:
 def remove(settings: Settings, words: tuple[str, ...]) -> None:
     """Lifts the limit of a user."""
     path = _path(words)
-    Rest(settings).read("DELETE", path)
+    RestClient(settings).read("DELETE", path)
     show(settings, {"user": words[0]}, ["result"], [[f"{_shown(words[0])} has no limit any more"]])
 
 

@@ -17,7 +17,7 @@ from quorate.ctl.failures import BAD_CONNECTION, Failure
 from quorate.ctl.keys.explore import show
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.visible import sentence
-from quorate.ctl.rest_calls import NOT_THERE, Rest, check_format
+from quorate.ctl.rest_calls import NOT_THERE, RestClient, check_format
 from quorate.ctl.settings import Settings, credentials
 from quorate.doctor import space
 from quorate.doctor.cluster import diagnose
@@ -96,7 +96,7 @@ def _relayed(settings: Settings, survey: Survey) -> list[MemberAnswers]:
     wanted = {each["id"] for each in refused if each.get("connected") and survey.report_of(each) is None}
     if wanted:
         with suppress(Failure):
-            answer = Rest(_only(settings, survey.best.endpoint), USAGE_S).get("/doctor", reports=True)
+            answer = RestClient(_only(settings, survey.best.endpoint), USAGE_S).get("/doctor", reports=True)
             reports = (
                 MemberAnswers(each["endpoint"], each["status"], each["members"]) for each in answer.get("reports", ())
             )
@@ -122,7 +122,7 @@ def _shell(settings: Settings, user: str | None) -> Shell:
 
 def _usage(settings: Settings, report: MemberAnswers) -> Answer | None:
     with suppress(Failure):
-        return Rest(_only(settings, report.endpoint), USAGE_S).get("/usage")
+        return RestClient(_only(settings, report.endpoint), USAGE_S).get("/usage")
     return None
 
 
@@ -130,15 +130,15 @@ def _report(settings: Settings, endpoint: str) -> MemberAnswers | Failure:
     """A login needs a leader. A member without a leader therefore reports to callers without a login too."""
     settings = _only(settings, endpoint)
     try:
-        return _read(Rest(settings), endpoint)
+        return _read(RestClient(settings), endpoint)
     except Failure as failure:
         if settings.user and failure.status != BAD_CONNECTION:
             with suppress(Failure):
-                return _read(Rest(replace(settings, user="", password="")), endpoint)
+                return _read(RestClient(replace(settings, user="", password="")), endpoint)
         return failure
 
 
-def _read(rest: Rest, endpoint: str) -> MemberAnswers:
+def _read(rest: RestClient, endpoint: str) -> MemberAnswers:
     try:
         return read_report(rest, endpoint)
     except Foreign as error:

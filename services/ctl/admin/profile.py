@@ -10,7 +10,7 @@ from quorate.ctl.commands import command
 from quorate.ctl.failures import bad_arguments
 from quorate.ctl.flags import number, text
 from quorate.ctl.keys.explore import show
-from quorate.ctl.rest_calls import Answer, Rest
+from quorate.ctl.rest_calls import Answer, RestClient
 from quorate.ctl.settings import Settings
 
 PARTS: Final = ("api", "consensus", "storage", "watch", "backup")
@@ -34,7 +34,7 @@ def profile(settings: Settings, words: tuple[str, ...], seconds: int, svg: str) 
     """
     if len(words) != 1 or words[0].partition("-")[0] not in PARTS:
         raise bad_arguments(f"profile command needs one of {', '.join(PARTS)}")
-    answer = Rest(settings, seconds + 5.0).request("GET", f"/processes/{words[0]}/profile?seconds={seconds}")
+    answer = RestClient(settings, seconds + 5.0).request("GET", f"/processes/{words[0]}/profile?seconds={seconds}")
     if svg:
         Path(svg).write_text(flame_graph(answer, f"{words[0]}, {seconds} s"), encoding="utf-8")
         return

@@ -55,7 +55,7 @@ class BadFormat(click.ClickException):
 
 
 @dataclass(frozen=True, slots=True)
-class Status:
+class SnapshotStatus:
     """The figures that `snapshot status` prints."""
 
     hash: int
@@ -137,7 +137,7 @@ def status(file: Path, write_out: str) -> None:
     show(write_out, ("hash", "revision", "total keys", "total size", "version"), row, fields, names)
 
 
-def status_of(file: Path) -> Status:
+def status_of(file: Path) -> SnapshotStatus:
     """Check a file and count its contents."""
     found = restoration.digests(file)
     if found.stated and found.stated != found.actual:
@@ -145,11 +145,11 @@ def status_of(file: Path) -> Status:
     if etcd_reader.is_etcd_file(file):
         of_etcd = etcd_reader.contents(file)
         etcd_reader.check_records(file)
-        return Status(of_etcd.hash, of_etcd.revision, of_etcd.live_keys, of_etcd.size_bytes, of_etcd.version)
+        return SnapshotStatus(of_etcd.hash, of_etcd.revision, of_etcd.live_keys, of_etcd.size_bytes, of_etcd.version)
     contents = restoration.contents(file)
     crc = restoration.checksum(file, found.content_bytes)
     size_bytes = found.content_bytes + (schema.wal_of(file).stat().st_size if schema.has_wal(file) else 0)
-    return Status(crc, contents.revision, contents.live_keys, size_bytes, STORAGE_VERSION)
+    return SnapshotStatus(crc, contents.revision, contents.live_keys, size_bytes, STORAGE_VERSION)
 
 
 _MEMBER_OPTIONS: Final = (

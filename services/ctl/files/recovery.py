@@ -108,7 +108,7 @@ def _misfit(config: Config, survivor: Survivor) -> str:
 def _compare_with_backup(config: Config, survivor: Survivor) -> bool:
     """Say how the member's continuous backup compares with its data. Returns True if the backup has more."""
     from quorate.backup.note import Note
-    from quorate.storage.backup.changes import ChangeSource, Marks, Unreadable
+    from quorate.storage.backup.changes import ChangeSource, Unreadable, Watermarks
 
     note, name, log_index = Note.load(config.member_path), _name(survivor), survivor.position[1]
     if not note.place:
@@ -123,7 +123,7 @@ def _compare_with_backup(config: Config, survivor: Survivor) -> bool:
         _echo(f"The continuous backup may be newer than {name}. Look first: {shlex.join(words)} --list")
         return False
     index, revision, *_ = end.position
-    applied = Marks(0, 0, 0)
+    applied = Watermarks(0, 0, 0)
     with suppress(Unreadable), closing(ChangeSource(config.database_path)) as source:
         applied = source.marks()
     if index <= applied.applied_index:  # the rest of the log may never have been committed

@@ -25,7 +25,7 @@ RENEW_S: Final = 1.0
 EXISTS: Final = "etcdserver: lease already exists"
 
 
-class Leases:
+class LeaseCopier:
     """Copies the leases from one cluster to another."""
 
     def __init__(self, source: Side, destination: Destination, operations_max: int, keep_remaining: bool) -> None:

@@ -23,7 +23,7 @@ from quorate.ctl.failures import Failure
 from quorate.ctl.files.backup import log_line
 from quorate.ctl.importer import progress_mark, users_and_roles
 from quorate.ctl.importer.keys import FIRST_KEY, KeyCopier
-from quorate.ctl.importer.leases import Leases
+from quorate.ctl.importer.leases import LeaseCopier
 from quorate.ctl.importer.progress_mark import Destination, Mark, Phase, Side, anew
 from quorate.ctl.settings import Settings, prompt_password, sign_in
 from quorate.proto import rpc_pb2 as rpc
@@ -152,7 +152,7 @@ class Import:
                     if name not in passwords:
                         passwords[name] = prompt_password(f"Password of {name}: ") or None
             accounts = await users_and_roles.copy_accounts(self._source, self._destination, passwords)
-        leases = Leases(self._source, self._destination, options.operations_max, options.keep_remaining)
+        leases = LeaseCopier(self._source, self._destination, options.operations_max, options.keep_remaining)
         await leases.attach()
         await self._destination.remove_mark()
         if accounts.without_password:

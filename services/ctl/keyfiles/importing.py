@@ -23,7 +23,7 @@ from quorate.ctl.output.visible import cell, sentence
 from quorate.ctl.rest_calls import check_format
 from quorate.ctl.settings import LISTING_S, Settings
 from quorate.keyfiles import changes, outcome, reading
-from quorate.keyfiles.changes import KeyStore, Newer, Outdated, Overtaken, Plan
+from quorate.keyfiles.changes import ImportPlan, KeyChanged, KeyStore, Newer, Outdated
 from quorate.keyfiles.documents import BadFile
 from quorate.keyfiles.reading import CannotPrune, KeyFile
 from quorate.node import text_files
@@ -66,7 +66,7 @@ def import_(
     settings = replace(settings, command_timeout=settings.command_timeout or LISTING_S)
     has_user = bool(settings.user or settings.auth_jwt_token or settings.cert)
 
-    async def work(connection: Connection) -> Plan:
+    async def work(connection: Connection) -> ImportPlan:
         keys = ConnectedKeys(connection, max_txn_ops)
         plan = await changes.compare(keys, file, pruned, leased)
         await changes.review(keys, file, plan, newer)
@@ -105,7 +105,7 @@ def _read(name: str) -> KeyFile:
     return reading.read(text, Path(name).suffix.lower())
 
 
-async def _write(keys: KeyStore, plan: Plan, has_user: bool) -> None:
+async def _write(keys: KeyStore, plan: ImportPlan, has_user: bool) -> None:
     """Write all changes. A Failure says how far the import came."""
     batches = list(changes.batches(plan.changes, keys.writes_max))
     await changes.dry_run(keys, batches, has_user)
@@ -113,16 +113,16 @@ async def _write(keys: KeyStore, plan: Plan, has_user: bool) -> None:
         print(f"Writing in {len(batches)} transactions. The state before is revision {plan.revision}.", file=sys.stderr)
     try:
         await changes.write(keys, plan, batches)
-    except (EtcdError, Overtaken, BadFile) as error:
+    except (EtcdError, KeyChanged, BadFile) as error:
         is_unknown = isinstance(error, OutcomeUnknownError)
         if plan.written or is_unknown:
             raise Failure(f"{sentence(str(error))}\n{outcome.interruption(plan, is_unknown)}") from None
-        if isinstance(error, Overtaken):
+        if isinstance(error, KeyChanged):
             raise Failure(sentence(str(error))) from None
         raise
 
 
-def _report(settings: Settings, plan: Plan, dry_run: bool) -> None:
+def _report(settings: Settings, plan: ImportPlan, dry_run: bool) -> None:
     answer = outcome.answer(plan)
     summary = ", ".join(f"{answer[kind]} {kind}" for kind in (*outcome.KINDS, "unchanged")) + "."
     if plan.leased:

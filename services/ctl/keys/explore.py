@@ -16,7 +16,7 @@ from quorate.ctl.flags import Switch, number, text
 from quorate.ctl.output.printers import line
 from quorate.ctl.output.table import box
 from quorate.ctl.output.visible import cell
-from quorate.ctl.rest_calls import Answer, Rest, bytes_of, field, path_of
+from quorate.ctl.rest_calls import Answer, RestClient, bytes_of, field, path_of
 from quorate.ctl.settings import Settings
 
 PAGE: Final = 1000
@@ -71,7 +71,7 @@ def tree(settings: Settings, words: tuple[str, ...], deleted: bool, delimiter: s
     quoratectl tree --deleted /app/
     """
     prefix = os.fsencode(words[0] if words else "")
-    rest = Rest(settings)
+    rest = RestClient(settings)
     answer = rest.get("/tree", prefix=prefix, delimiter=delimiter, deleted=deleted, limit=PAGE)
     while cursor := answer.pop("next", None):
         page = rest.get("/tree", prefix=prefix, delimiter=delimiter, deleted=deleted, limit=PAGE, cursor=cursor)
@@ -99,7 +99,7 @@ def find(settings: Settings, words: tuple[str, ...], below: str, values: bool, l
     quoratectl find --values 10.0.0.7
     """
     where = "values" if values else "keys"
-    rest = Rest(settings, HEAVY_S)
+    rest = RestClient(settings, HEAVY_S)
     found: Answer = {"hits": [], "searched": 0}
     cursor: str | None = ""
     while cursor is not None and len(found["hits"]) < limit:
@@ -130,7 +130,7 @@ def history(settings: Settings, words: tuple[str, ...], values: bool, limit: int
     \b
     quoratectl history /app/config --values
     """
-    rest, path = Rest(settings), f"/history/{path_of(os.fsencode(words[0]))}"
+    rest, path = RestClient(settings), f"/history/{path_of(os.fsencode(words[0]))}"
     answer = rest.get(path, values=values, limit=limit)
     while answer.get("next") and (left := limit - len(answer["versions"])) > 0:
         page = rest.get(path, values=values, limit=left, before=answer["next"])
@@ -162,7 +162,7 @@ def diff(settings: Settings, words: tuple[str, ...], below: str, values: bool) -
     quoratectl diff 800 812 --values
     quoratectl diff 'yesterday 14:05' 10m
     """
-    rest = Rest(settings, HEAVY_S)
+    rest = RestClient(settings, HEAVY_S)
     since, until = revisions.of_word(settings, words[0]), revisions.of_word(settings, words[1]) if words[1:] else 0
     found: Answer = {"differences": []}
     cursor: str | None = ""
@@ -204,9 +204,9 @@ def undo(settings: Settings, words: tuple[str, ...], to: str, prefix: bool, dry_
         wanted["revision"] = _revision(words[0])
     else:
         key = os.fsencode(words[0])
-        (last,) = Rest(settings).get(f"/history/{path_of(key)}", limit=1)["versions"]
+        (last,) = RestClient(settings).get(f"/history/{path_of(key)}", limit=1)["versions"]
         wanted |= {"revision": last["revision"], **field("key", key)}
-    rest = Rest(settings, HEAVY_S)
+    rest = RestClient(settings, HEAVY_S)
     preview = rest.request("POST", "/undo", {**wanted, "dry_run": True})
     deleted = sum(each["change"] == "deleted" for each in preview["differences"])
     print(_effects(preview, deleted), file=sys.stderr)
@@ -244,7 +244,7 @@ def usage(settings: Settings, words: tuple[str, ...], delimiter: str) -> None:
     quoratectl usage /registry/ -w table
     """
     prefix = os.fsencode(words[0] if words else "")
-    answer = Rest(settings, HEAVY_S).get("/usage", prefix=prefix, delimiter=delimiter)
+    answer = RestClient(settings, HEAVY_S).get("/usage", prefix=prefix, delimiter=delimiter)
     rows = [
         [size(each["bytes"]), size(each["history_bytes"]), str(each["keys"]), cell(bytes_of(each, "path"))]
         for each in answer["children"]
@@ -265,7 +265,7 @@ def top(settings: Settings, words: tuple[str, ...], last: int, limit: int) -> No
     quoratectl top --last 1000
     """
     prefix = os.fsencode(words[0] if words else "")
-    answer = Rest(settings, HEAVY_S).get("/hot", prefix=prefix, last=last, limit=limit)
+    answer = RestClient(settings, HEAVY_S).get("/hot", prefix=prefix, last=last, limit=limit)
     rows = [[str(each["changes"]), size(each["bytes"]), cell(bytes_of(each))] for each in answer["keys"]]
     show(settings, answer, ["changes", "size", "key"], rows)
 

@@ -9,7 +9,7 @@ from threading import Thread
 from typing import Final
 
 from quorate.consensus.peers.connections import ask_peer
-from quorate.consensus.start.member_list import Known, fetch_members
+from quorate.consensus.start.member_list import ReportedMembers, fetch_members
 from quorate.discovery.roster.rules import Census
 from quorate.discovery.waiting import BODY_BYTES_MAX, GREETING
 from quorate.node.settings import roster
@@ -21,7 +21,7 @@ ANSWER_S: Final = 2.0
 ROUND_S_MAX: Final = 5.0  # the lookup of a name has no timeout of its own
 
 
-class Peers:
+class RosterPeers:
     """The roster of one member."""
 
     def __init__(self, config: Config) -> None:
@@ -38,15 +38,15 @@ class Peers:
         done = wait(asked.values(), ROUND_S_MAX).done
         answers = {position: one.result() if one in done else "no answer in time" for position, one in asked.items()}
         self.failures = {position: answer for position, answer in answers.items() if isinstance(answer, str)}
-        running = {position: answer for position, answer in answers.items() if isinstance(answer, Known)}
+        running = {position: answer for position, answer in answers.items() if isinstance(answer, ReportedMembers)}
         return Census(running, {position for position, answer in answers.items() if answer is None})
 
-    def _ask_in_thread(self, url: str) -> Future[Known | str | None]:
-        answer: Future[Known | str | None] = Future()
+    def _ask_in_thread(self, url: str) -> Future[ReportedMembers | str | None]:
+        answer: Future[ReportedMembers | str | None] = Future()
         Thread(target=lambda: answer.set_result(self._ask(url)), daemon=True).start()
         return answer
 
-    def _ask(self, url: str) -> Known | str | None:
+    def _ask(self, url: str) -> ReportedMembers | str | None:
         """The list of a running member, None for a member that waits without data, or else the failure."""
         try:
             known = fetch_members(self._dialling)(url, ANSWER_S)

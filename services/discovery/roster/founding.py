@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from quorate.backup import relatives
-from quorate.backup.archive import Archive, BadFile
+from quorate.backup.archive import Archive, BadBackupFile
 from quorate.backup.catalog import HistoryCatalog, Point, time_text
 from quorate.backup.relatives import Relative
 from quorate.backup.restore import directory
@@ -88,7 +88,7 @@ def last_piece(archive: Archive, config: Config) -> str:
     """The end of this roster's backup, or NOTHING. It may be damaged if `--restore-at` names a time. OperatorError."""
     related = _related(archive, config)
     current = relatives.current(archive, related)
-    faults = [str(each.head) for each in current if isinstance(each.head, BadFile)]
+    faults = [str(each.head) for each in current if isinstance(each.head, BadBackupFile)]
     if len(current) > 1:
         names = " and ".join(each.name for each in current)
         raise OperatorError("; ".join([f"the histories {names} may both be the newest: {restoring.BY_HAND}", *faults]))
@@ -112,7 +112,7 @@ def _related(archive: Archive, config: Config) -> list[Relative]:
     for name in sorted(set(archive.histories()) - {each.name for each in found}):
         try:
             archive.head(name)
-        except BadFile as error:
+        except BadBackupFile as error:
             found.append(Relative(name, archive.end(name), error))
     return found
 

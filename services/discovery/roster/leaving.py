@@ -10,12 +10,12 @@ from typing import Final
 from quorate.client import methods
 from quorate.client.errors import EtcdError
 from quorate.consensus.members.membership import Member
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.discovery import joining
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.discovery.root_user import Login
 from quorate.discovery.roster import rules, size, volume
-from quorate.discovery.roster.census import Peers
+from quorate.discovery.roster.census import RosterPeers
 from quorate.discovery.roster.rules import Identity
 from quorate.node import logs
 from quorate.node.settings import roster
@@ -32,10 +32,10 @@ class Leaving:
     """The part of one running member in a shrinking."""
 
     def __init__(self, config: Config, login: Login) -> None:
-        self.known: Known | None = None  # this member's last list; it gives none after its removal
+        self.known: ReportedMembers | None = None  # this member's last list; it gives none after its removal
         self._config = config
         self._login = login
-        self._peers = Peers(config)
+        self._peers = RosterPeers(config)
         self._surplus_since = inf  # when this member first saw the present surplus members
 
     def look(self) -> None:
@@ -80,7 +80,7 @@ class Leaving:
         await self._shrink(self.known, members, wanted)
         return position >= wanted and not volume.has_mark(self._config, volume.REMOVED)
 
-    async def _shrink(self, known: Known, members: dict[int, Member], wanted: int) -> None:
+    async def _shrink(self, known: ReportedMembers, members: dict[int, Member], wanted: int) -> None:
         position = self._peers.position
         running = self._peers.census(members).running
         answering = {at for at, theirs in running.items() if theirs.cluster_id == known.cluster_id}

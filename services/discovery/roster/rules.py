@@ -15,7 +15,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from quorate.consensus.members.membership import Member
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 
 
 class Action(Enum):
@@ -43,11 +43,11 @@ class Identity(NamedTuple):
 class Census:
     """The answers of the other positions. A position that is in neither field is silent, and may have data."""
 
-    running: Mapping[int, Known] = field(default_factory=dict)
+    running: Mapping[int, ReportedMembers] = field(default_factory=dict)
     empty: Set[int] = frozenset()  # these wait without data
 
     @property
-    def led(self) -> list[Known]:
+    def led(self) -> list[ReportedMembers]:
         """The answers of the members that know a leader."""
         return [known for known in self.running.values() if known.index]
 
@@ -92,7 +92,7 @@ def with_data(position: int, own: Identity, census: Census, is_patient: bool) ->
     return Step(Action.START)
 
 
-def left_over(own: Known, first: Known | None) -> str:
+def left_over(own: ReportedMembers, first: ReportedMembers | None) -> str:
     """The evidence that a running member holds a left-over volume; empty if there is none.
 
     It has no leader, while position 0, where each newer cluster begins, has the leader of another cluster.
@@ -102,7 +102,7 @@ def left_over(own: Known, first: Known | None) -> str:
     return _other_cluster(own.cluster_id, [first])
 
 
-def _other_cluster(own_id: int, led: Iterable[Known]) -> str:
+def _other_cluster(own_id: int, led: Iterable[ReportedMembers]) -> str:
     return f"this data is of the cluster {own_id:x}, and the cluster {_ids(known.cluster_id for known in led)} runs"
 
 

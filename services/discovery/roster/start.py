@@ -9,12 +9,12 @@ from dataclasses import replace
 from typing import Any, Final
 
 from quorate.client.errors import EtcdError
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.discovery import joining
 from quorate.discovery.reasons import Reasons
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.discovery.roster import leaving, rules, size, volume
-from quorate.discovery.roster.census import Peers
+from quorate.discovery.roster.census import RosterPeers
 from quorate.discovery.roster.rules import Action, Census, Identity, Step
 from quorate.discovery.waiting import WaitingPort
 from quorate.node import logs
@@ -29,7 +29,7 @@ PATIENCE_S: Final = 20.0  # of a member with data, for the lower positions: the 
 
 def settings(config: Config) -> dict[str, Any]:
     """The settings to change before the services start. Raises DiscoveryFailed and OSError."""
-    peers, waits = Peers(config), Reasons(log, "waiting before the start")
+    peers, waits = RosterPeers(config), Reasons(log, "waiting before the start")
     if volume.has_log(config) and not volume.has_mark(config, volume.REMOVED):
         if (changed := _with_data(config, peers, waits)) is not None:
             return changed
@@ -48,13 +48,13 @@ def settings(config: Config) -> dict[str, Any]:
             system.clock.sleep(ROUND_S)
 
 
-def client_urls(lists: Iterable[Known], but: str) -> list[str]:
+def client_urls(lists: Iterable[ReportedMembers], but: str) -> list[str]:
     """The client URLs of all voters except the one with this peer URL."""
     others = (one for known in lists for one in known.members if but not in one.peer_urls and not one.is_learner)
     return sorted({url for member in others for url in member.client_urls})
 
 
-def _with_data(config: Config, peers: Peers, waits: Reasons) -> dict[str, Any] | None:
+def _with_data(config: Config, peers: RosterPeers, waits: Reasons) -> dict[str, Any] | None:
     """The settings for a start from the data; None if the member was removed."""
     own, patient_until = volume.identity(config), system.clock.monotonic() + PATIENCE_S
     if config.restore_at:
@@ -90,14 +90,14 @@ def _stranger_text(config: Config) -> str:
     )
 
 
-def _is_removed(config: Config, peers: Peers, own: Identity, ours: list[Known]) -> bool:
+def _is_removed(config: Config, peers: RosterPeers, own: Identity, ours: list[ReportedMembers]) -> bool:
     """False without an answer. A removed member then ends when it meets the others, and asks again."""
     with suppress(EtcdError, DiscoveryFailed):
         return asyncio.run(leaving.is_out(config, client_urls(ours, but=peers.urls[peers.position]), own))
     return False
 
 
-def _restart(config: Config, peers: Peers, ours: list[Known]) -> dict[str, Any]:
+def _restart(config: Config, peers: RosterPeers, ours: list[ReportedMembers]) -> dict[str, Any]:
     """Name the running members: a damaged log heals from them, and a learner asks them for its vote."""
     own_url = peers.urls[peers.position]
     others = {url for known in ours for member in known.members for url in member.peer_urls} - {own_url}
@@ -106,7 +106,7 @@ def _restart(config: Config, peers: Peers, ours: list[Known]) -> dict[str, Any]:
     return {"initial_cluster_state": "existing", "initial_cluster": ",".join(listed), "join": join}
 
 
-def _without_data(config: Config, peers: Peers, waits: Reasons) -> dict[str, Any] | list[Known]:
+def _without_data(config: Config, peers: RosterPeers, waits: Reasons) -> dict[str, Any] | list[ReportedMembers]:
     """The settings of a founder, or the lists of the cluster to join."""
     from quorate.backup.restore.directory import clear_draft  # storage is slow to import
     from quorate.discovery.roster.founding import Founding
@@ -132,7 +132,7 @@ def _without_data(config: Config, peers: Peers, waits: Reasons) -> dict[str, Any
             system.clock.sleep(ROUND_S)
 
 
-def _next_step(config: Config, peers: Peers) -> tuple[Step, Census]:
+def _next_step(config: Config, peers: RosterPeers) -> tuple[Step, Census]:
     census = peers.census()
     try:
         wanted = size.read(config)

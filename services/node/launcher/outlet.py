@@ -17,7 +17,7 @@ PIECE_BYTES: Final = select.PIPE_BUF  # a write of this size never blocks once `
 POLL_S: Final = 0.02
 
 
-class Outlet:
+class LogOutlet:
     """One descriptor. Lines are written whole and in order."""
 
     def __init__(self, number: int, waiting_bytes_max: int = WAITING_BYTES_MAX) -> None:

@@ -24,7 +24,7 @@ class BadWord(click.UsageError):
     """A wrong word of a command line. The message is complete, so it needs no pointer to the help."""
 
 
-class Value(_ParamType):
+class FlagValue(_ParamType):
     """The type of a flag. `parse` raises ValueError for an invalid text, which is reported in pflag's words."""
 
     def __init__(self, name: str, parse: Callable[[str], object]) -> None:
@@ -37,7 +37,7 @@ class Value(_ParamType):
         return _parsed(self._parse, value, max(param.opts, key=len) if param else "")
 
 
-class Command(click.Command):
+class CobraCommand(click.Command):
     """A command that accepts pflag's spellings."""
 
     def __init__(self, *names: Any, **rest: Any) -> None:
@@ -50,10 +50,10 @@ class Command(click.Command):
         return {name: one for one in self.get_params(ctx) if isinstance(one, click.Option) for name in one.opts}
 
 
-class CobraGroup(Command, click.Group):
+class CobraGroup(CobraCommand, click.Group):
     """A group of commands. Those that etcd's program lacks (`own`) never make a prefix of its commands ambiguous."""
 
-    command_class = Command
+    command_class = CobraCommand
     group_class = type
     own: frozenset[str] = frozenset()
 

@@ -16,7 +16,7 @@ from quorate.node.settings.validation import Invalid
 
 
 @dataclass
-class Note:
+class LogNote:
     """A line for the log: its level, message and fields."""
 
     level: str
@@ -29,10 +29,10 @@ class CollectedSettings:
     """The collected values, and the notes to log about them."""
 
     values: dict[str, Any] = field(default_factory=dict)
-    notes: list[Note] = field(default_factory=list)
+    notes: list[LogNote] = field(default_factory=list)
 
     def note(self, level: str, message: str, **fields: object) -> None:
-        self.notes.append(Note(level, message, fields))
+        self.notes.append(LogNote(level, message, fields))
 
     def config(self) -> Config:
         """Build the finished settings; Invalid if a value is out of its bounds."""

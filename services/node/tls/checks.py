@@ -9,7 +9,7 @@ from quorate.node.settings import flags
 from quorate.node.settings.config import CIPHER_SUITES, Config
 from quorate.node.tls.contexts import PassphraseNeeded, load_pair, trust
 from quorate.node.tls.failures import explain
-from quorate.node.tls.policy import TlsFiles, client_side, peer_side
+from quorate.node.tls.policy import TlsSettings, client_side, peer_side
 
 
 def check_settings(config: Config) -> None:
@@ -31,7 +31,7 @@ def check_settings(config: Config) -> None:
             raise ValueError(f"cannot listen on TLS for {address}: KeyFile and CertFile are not presented")
 
 
-def _check_files(files: TlsFiles, side: str) -> None:
+def _check_files(files: TlsSettings, side: str) -> None:
     """Check that every named file can be read and has the right contents."""
     prefix = "peer-" if side == "peer" else ""
     for cert_file, key_file in ((files.cert_file, files.key_file), (files.client_cert_file, files.client_key_file)):

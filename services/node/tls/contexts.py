@@ -25,7 +25,7 @@ from quorate.node import logs
 from quorate.node.settings.config import CIPHER_SUITES
 from quorate.node.tls import pem
 from quorate.node.tls.failures import explain
-from quorate.node.tls.policy import TlsFiles
+from quorate.node.tls.policy import TlsSettings
 from quorate.wire import system
 
 log = logs.named("tls")
@@ -57,7 +57,7 @@ def load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
         context.load_cert_chain(certificate_path, key_path, no_passphrase)
 
 
-def server_context(files: TlsFiles, alpn: list[str] | None = None) -> ssl.SSLContext:
+def server_context(files: TlsSettings, alpn: list[str] | None = None) -> ssl.SSLContext:
     """A context for a listener that follows changes of its files; OSError, ssl.SSLError or ValueError on bad files."""
     paths = [*files.paths, files.crl_file] if files.crl_file else files.paths
     make: MakeContext = partial(_server_context, files, alpn)
@@ -90,7 +90,7 @@ class DialContexts:
     Without any files it trusts the system's authorities and sends no certificate, as in etcd.
     """
 
-    def __init__(self, files: TlsFiles) -> None:
+    def __init__(self, files: TlsSettings) -> None:
         self._files = files
         self._certificate = files.client_cert_file or files.cert_file
         self._key = files.client_key_file or files.key_file
@@ -248,7 +248,7 @@ def _trust_in_place(context: ssl.SSLContext, certificates: Sequence[bytes]) -> N
 # --- contexts ---------------------------------------------------------------------------------------------------------
 
 
-def _server_context(files: TlsFiles, alpn: list[str] | None, in_place: Sequence[bytes]) -> ssl.SSLContext:
+def _server_context(files: TlsSettings, alpn: list[str] | None, in_place: Sequence[bytes]) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _limit(context, files)
     load_pair(context, files.cert_file, files.key_file)
@@ -262,7 +262,7 @@ def _server_context(files: TlsFiles, alpn: list[str] | None, in_place: Sequence[
     return context
 
 
-def _dial_context(files: TlsFiles, certificate: str, key: str, in_place: Sequence[bytes]) -> ssl.SSLContext:
+def _dial_context(files: TlsSettings, certificate: str, key: str, in_place: Sequence[bytes]) -> ssl.SSLContext:
     if files.domain and not files.self_made:
         context: ssl.SSLContext = _DomainContext.of(files.domain)
     else:
@@ -278,7 +278,7 @@ def _dial_context(files: TlsFiles, certificate: str, key: str, in_place: Sequenc
     return context
 
 
-def _trust(context: ssl.SSLContext, files: TlsFiles, in_place: Sequence[bytes], purpose: ssl.Purpose) -> None:
+def _trust(context: ssl.SSLContext, files: TlsSettings, in_place: Sequence[bytes], purpose: ssl.Purpose) -> None:
     if in_place:
         _trust_in_place(context, in_place)
     elif files.trusted_ca_file:
@@ -307,7 +307,7 @@ class _DomainContext(ssl.SSLContext):
         return super().wrap_bio(*arguments, **named)
 
 
-def _limit(context: ssl.SSLContext, files: TlsFiles) -> None:
+def _limit(context: ssl.SSLContext, files: TlsSettings) -> None:
     if files.min_version:
         context.minimum_version = VERSIONS[files.min_version]
     if files.max_version:

@@ -13,7 +13,7 @@ from cryptography import x509
 from quorate.node import logs
 from quorate.node.metrics import Metric, gauge
 from quorate.node.tls.contexts import loaded_certificates
-from quorate.node.tls.policy import TlsFiles
+from quorate.node.tls.policy import TlsSettings
 
 log = logs.named("tls")
 
@@ -25,7 +25,7 @@ CHECK_EVERY_S: Final = 24 * 3600.0
 class Expiry:
     """The certificates of one side of this process."""
 
-    def __init__(self, side: str, files: TlsFiles) -> None:
+    def __init__(self, side: str, files: TlsSettings) -> None:
         named = (files.cert_file, files.client_cert_file, files.trusted_ca_file)
         self._side = side
         self._paths = [path for path in dict.fromkeys(named) if path]

@@ -27,7 +27,7 @@ class PeerRefused(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class TlsFiles:
+class TlsSettings:
     """The TLS settings of one side: for clients, or for members."""
 
     cert_file: str
@@ -62,12 +62,12 @@ class TlsFiles:
         return [path for path in named if path]
 
 
-def client_side(config: Config) -> TlsFiles:
+def client_side(config: Config) -> TlsSettings:
     """TLS settings of the client port."""
     cert_file, key_file = config.cert_file, config.key_file
     if config.auto_tls and not cert_file:
         cert_file, key_file = auto_certificate(config, "client", config.listen_client_urls)
-    return TlsFiles(
+    return TlsSettings(
         cert_file=cert_file,
         key_file=key_file,
         client_cert_file=config.client_cert_file,
@@ -85,12 +85,12 @@ def client_side(config: Config) -> TlsFiles:
     )
 
 
-def peer_side(config: Config) -> TlsFiles:
+def peer_side(config: Config) -> TlsSettings:
     """TLS settings of the peer port and of connections to members."""
     cert_file, key_file = config.peer_cert_file, config.peer_key_file
     if config.peer_auto_tls and not cert_file:
         cert_file, key_file = auto_certificate(config, "peer", config.listen_peer_urls)
-    return TlsFiles(
+    return TlsSettings(
         domain="" if config.peer_trusted_ca_file else config.discovery_srv,  # a DNS record alone proves nothing
         cert_file=cert_file,
         key_file=key_file,
@@ -122,7 +122,7 @@ def auto_certificate(config: Config, side: str, urls: list[str]) -> tuple[str, s
     return str(certificate_path), str(key_path)
 
 
-def check_peer(files: TlsFiles, connection: Any, address: str | None) -> str:
+def check_peer(files: TlsSettings, connection: Any, address: str | None) -> str:
     """Check the certificate of the other side right after the handshake. Returns its common name, "" without a
     certificate.
 

@@ -20,20 +20,20 @@ ANSWERS_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Interval:
+class KeyInterval:
     """The keys of a request: one key, or from `key` to `end` exclusively. None: to the last key."""
 
     key: bytes
     end: bytes | None
 
     @classmethod
-    def of(cls, request: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.Compare | rpc.PutRequest) -> Interval:
+    def of(cls, request: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.Compare | rpc.PutRequest) -> KeyInterval:
         end = b"" if isinstance(request, rpc.PutRequest) else request.range_end
         if end == OPEN_END:
             return cls(request.key, None)
         return cls(request.key, end or request.key + b"\0")
 
-    def overlaps(self, other: Interval) -> bool:
+    def overlaps(self, other: KeyInterval) -> bool:
         return (self.end is None or other.key < self.end) and (other.end is None or self.key < other.end)
 
 
@@ -41,7 +41,7 @@ class Interval:
 class CacheEntry:
     """The answer to one question; None until it has arrived."""
 
-    interval: Interval
+    interval: KeyInterval
     until_s: float
     answer: bytes | None = None
 
@@ -68,7 +68,7 @@ class Cache:
             self.hits += 1
         return answer
 
-    def begin(self, cache_key: Hashable, interval: Interval, now_s: float) -> CacheEntry:
+    def begin(self, cache_key: Hashable, interval: KeyInterval, now_s: float) -> CacheEntry:
         """Register a question before it is sent. Pass the result to `finish`."""
         self._remove(cache_key)
         while self._kept:
@@ -88,7 +88,7 @@ class Cache:
         while self._bytes > ANSWERS_BYTES_MAX:
             self._remove(next(iter(self._kept)))
 
-    def invalidate(self, *changed: Interval) -> None:
+    def invalidate(self, *changed: KeyInterval) -> None:
         """Remove the answers that a write of these keys may change."""
         for cache_key, kept in list(self._kept.items()):
             if any(kept.interval.overlaps(interval) for interval in changed):
@@ -105,13 +105,13 @@ class Cache:
             self._bytes -= len(kept.answer)
 
 
-def written_by(request: rpc.TxnRequest) -> Iterator[Interval]:
+def written_by(request: rpc.TxnRequest) -> Iterator[KeyInterval]:
     """The keys that a transaction may write, in either branch."""
     for operation in (*request.success, *request.failure):
         match operation.WhichOneof("request"):
             case "request_put":
-                yield Interval.of(operation.request_put)
+                yield KeyInterval.of(operation.request_put)
             case "request_delete_range":
-                yield Interval.of(operation.request_delete_range)
+                yield KeyInterval.of(operation.request_delete_range)
             case "request_txn":
                 yield from written_by(operation.request_txn)

@@ -13,11 +13,11 @@ from typing import Final
 
 from quorate.client import methods
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.grpc.cache import Cache, Interval, written_by
+from quorate.proxy.grpc.cache import Cache, KeyInterval, written_by
 from quorate.proxy.grpc.metrics import ProxyMetrics
 from quorate.proxy.grpc.namespace import Rewriter
 from quorate.proxy.grpc.upstream import READS, Headers, Upstream
-from quorate.proxy.grpc.watches import Watches
+from quorate.proxy.grpc.watches import ProxyWatches
 
 UNCHANGED: Final = Rewriter(bytes, bytes)
 
@@ -37,7 +37,7 @@ class Exchange:
         self._is_ordered = is_ordered
         self._newest = 0  # revision of the serializable reads
         self._cache = Cache()
-        self._watches = Watches(upstream)
+        self._watches = ProxyWatches(upstream)
         self.metrics = ProxyMetrics(self._cache, self._watches)
 
     async def unary(self, path: str, request: bytes, headers: Headers, timeout_s: float | None) -> bytes:
@@ -84,7 +84,7 @@ class Exchange:
         kept = self._cache.get(cache_key, time.monotonic())
         if kept is not None:
             return kept
-        begun = self._cache.begin(cache_key, Interval.of(request), time.monotonic())
+        begun = self._cache.begin(cache_key, KeyInterval.of(request), time.monotonic())
         answer = await self._forward(path, octets, headers, timeout_s)
         self._cache.finish(cache_key, begun, answer)
         return answer
@@ -104,9 +104,9 @@ class Exchange:
         """Remove the kept answers that a write may have changed."""
         match path:
             case methods.PUT.path:
-                self._cache.invalidate(Interval.of(rpc.PutRequest.FromString(request)))
+                self._cache.invalidate(KeyInterval.of(rpc.PutRequest.FromString(request)))
             case methods.DELETE_RANGE.path:
-                self._cache.invalidate(Interval.of(rpc.DeleteRangeRequest.FromString(request)))
+                self._cache.invalidate(KeyInterval.of(rpc.DeleteRangeRequest.FromString(request)))
             case methods.TXN.path:
                 self._cache.invalidate(*written_by(rpc.TxnRequest.FromString(request)))
             case methods.LEASE_GRANT.path:

@@ -16,7 +16,7 @@ from quorate.proto import rpc_pb2 as rpc
 KEPT_BYTES_MAX: Final = 16 * 1024  # of encoded events for each feed, as a proxy may have ten thousand feeds
 
 
-class Reader(Protocol):
+class FeedReader(Protocol):
     """The client of some watchers."""
 
     def deliver(self, response: rpc.WatchResponse, encoded: bytes) -> None:
@@ -24,10 +24,10 @@ class Reader(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class Watcher:
+class ProxiedWatcher:
     """One watcher of a client. It gets no events before revision `start`."""
 
-    reader: Reader
+    reader: FeedReader
     watch_id: int
     start: int
 
@@ -45,7 +45,7 @@ class Watcher:
         self.reader.deliver(response, encoded + rpc.WatchResponse(watch_id=self.watch_id).SerializeToString())
 
 
-class Feed:
+class SharedFeed:
     """The watchers that share one watcher at a member."""
 
     def __init__(self, number: int, form: bytes, kept_bytes_max: int = KEPT_BYTES_MAX) -> None:
@@ -53,7 +53,7 @@ class Feed:
         self.number = number
         self.form = form
         self._kept_bytes_max = kept_bytes_max
-        self.watchers: dict[Watcher, None] = {}
+        self.watchers: dict[ProxiedWatcher, None] = {}
         self._gone: int | None = None  # events up to this revision are not kept; None until the member has answered
         self._kept: deque[tuple[int, bytes]] = deque()  # the last revision of each response, and its encoding
         self._kept_bytes = 0
@@ -66,7 +66,7 @@ class Feed:
         """Whether all events from this revision on are kept or still to come."""
         return self._gone is not None and start > self._gone
 
-    def join(self, watcher: Watcher) -> None:
+    def join(self, watcher: ProxiedWatcher) -> None:
         """Add a watcher. It gets the kept events since its start at once."""
         assert self.has_since(watcher.start), "a watcher joins only where it misses nothing"
         self.watchers[watcher] = None

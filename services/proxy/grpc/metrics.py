@@ -12,14 +12,14 @@ from prometheus_client.registry import Collector
 
 from quorate.api.calls import faults
 from quorate.proxy.grpc.cache import Cache
-from quorate.proxy.grpc.watches import Watches
+from quorate.proxy.grpc.watches import ProxyWatches
 from quorate.wire.errors import CallFailed, Code
 
 
 class ProxyMetrics(Collector):
     """The counters of calls. The other metrics are read from the cache and the watches at each scrape."""
 
-    def __init__(self, cache: Cache, watches: Watches) -> None:
+    def __init__(self, cache: Cache, watches: ProxyWatches) -> None:
         self._cache = cache
         self._watches = watches
         self._registry = registry = CollectorRegistry()

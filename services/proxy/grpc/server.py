@@ -24,7 +24,7 @@ from quorate.node.process import init_system, lifecycle
 from quorate.node.settings import flags
 from quorate.node.srv import SrvRecord
 from quorate.node.tls import certificates
-from quorate.node.tls.policy import TlsFiles
+from quorate.node.tls.policy import TlsSettings
 from quorate.proxy import endpoints
 from quorate.proxy.grpc.calls import ProxyCalls
 from quorate.proxy.grpc.exchange import Exchange, Local
@@ -50,7 +50,7 @@ class GrpcProxy:
     registration: Registration
     dial: ChannelOptions
     dial_tls: NamelessFiles | None
-    listen_tls: TlsFiles | None
+    listen_tls: TlsSettings | None
     sync_s: float
     limits: ConnectionLimits
     data_dir: Path

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from quorate.client.methods import WATCH_PATH
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.grpc.feeds import KEPT_BYTES_MAX, Feed, Watcher
+from quorate.proxy.grpc.feeds import KEPT_BYTES_MAX, ProxiedWatcher, SharedFeed
 from quorate.proxy.grpc.upstream import Headers, Upstream
 from quorate.wire.errors import CallFailed, Code
 
@@ -32,10 +32,10 @@ class FeedSource:
         self._headers = headers
         self._writable = writable
         self._kept_bytes_max = KEPT_BYTES_MAX if writable is None else 0  # events are kept for clients that join later
-        self._feeds: dict[int, Feed] = {}
-        self._by_form: dict[bytes, Feed] = {}
+        self._feeds: dict[int, SharedFeed] = {}
+        self._by_form: dict[bytes, SharedFeed] = {}
         self._last_number = 0
-        self._opening: dict[Feed, tuple[int, Opened]] = {}  # in the order of the member's next answers
+        self._opening: dict[SharedFeed, tuple[int, Opened]] = {}  # in the order of the member's next answers
         self._requests: asyncio.Queue[rpc.WatchRequest] = asyncio.Queue()
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -44,20 +44,20 @@ class FeedSource:
         """The number of watchers that need no watcher of their own at a member."""
         return sum(len(feed.watchers) - 1 for feed in self._feeds.values())
 
-    async def find(self, form: bytes) -> Feed | None:
+    async def find(self, form: bytes) -> SharedFeed | None:
         """The feed for watchers of this form, once the member has answered."""
         feed = self._by_form.get(form)
         if feed is not None and feed in self._opening:
             await asyncio.wait([self._opening[feed][1]])
         return self._by_form.get(form)
 
-    def open(self, form: bytes, watcher: Watcher, start: int) -> tuple[Feed, Opened]:
+    def open(self, form: bytes, watcher: ProxiedWatcher, start: int) -> tuple[SharedFeed, Opened]:
         """Create a feed for the first watcher of a form. Its client gets the member's answer.
 
         The member starts at revision `start`, or at its present for 0.
         """
         self._last_number += 1
-        feed = self._feeds[self._last_number] = Feed(self._last_number, form, self._kept_bytes_max)
+        feed = self._feeds[self._last_number] = SharedFeed(self._last_number, form, self._kept_bytes_max)
         self._by_form.setdefault(form, feed)
         feed.watchers[watcher] = None
         opened: Opened = asyncio.get_running_loop().create_future()
@@ -67,7 +67,7 @@ class FeedSource:
         self._requests.put_nowait(rpc.WatchRequest(create_request=create))
         return feed, opened
 
-    def leave(self, feed: Feed, watcher: Watcher) -> None:
+    def leave(self, feed: SharedFeed, watcher: ProxiedWatcher) -> None:
         """Remove a watcher. A feed ends with its last watcher, and the stream with its last feed."""
         feed.watchers.pop(watcher, None)
         if not feed.watchers and self._feeds.get(feed.number) is feed:
@@ -78,7 +78,7 @@ class FeedSource:
         """Request a progress notification for all clients."""
         self._requests.put_nowait(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
 
-    def _remove(self, feed: Feed) -> None:
+    def _remove(self, feed: SharedFeed) -> None:
         del self._feeds[feed.number]
         if self._by_form.get(feed.form) is feed:
             del self._by_form[feed.form]

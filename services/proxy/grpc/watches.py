@@ -23,7 +23,7 @@ from typing import Final
 from quorate.api.calls import faults
 from quorate.client.methods import RANGE
 from quorate.proto import rpc_pb2 as rpc
-from quorate.proxy.grpc.feeds import Feed, Watcher
+from quorate.proxy.grpc.feeds import ProxiedWatcher, SharedFeed
 from quorate.proxy.grpc.sources import INVALID_WATCH_ID, FeedSource
 from quorate.proxy.grpc.upstream import Headers, Upstream
 from quorate.wire.errors import DUPLICATE_WATCH_ID, CallFailed, Code
@@ -35,7 +35,7 @@ WAITING_BYTES_MAX: Final = 16 * 1024 * 1024  # more than that ends its stream
 TOO_SLOW: Final = "the client reads its events too slowly; watch again from the last revision"
 
 
-class Watches:
+class ProxyWatches:
     """All Watch streams of the proxy's clients."""
 
     def __init__(self, upstream: Upstream) -> None:
@@ -79,15 +79,15 @@ class Watches:
 class Subscription:
     """Where a watcher gets its events."""
 
-    watcher: Watcher
-    feed: Feed
+    watcher: ProxiedWatcher
+    feed: SharedFeed
     source: FeedSource
 
 
 class WatchStream:
     """One Watch stream of a client."""
 
-    def __init__(self, watches: Watches, caller: Headers) -> None:
+    def __init__(self, watches: ProxyWatches, caller: Headers) -> None:
         self._watches = watches
         self._caller = caller
         self._own: FeedSource | None = None
@@ -185,7 +185,7 @@ class WatchStream:
             )
             self.deliver(refusal, refusal.SerializeToString())
             return
-        watcher = Watcher(self, create.watch_id or self._free_id(), create.start_revision)
+        watcher = ProxiedWatcher(self, create.watch_id or self._free_id(), create.start_revision)
         start, create.start_revision, create.watch_id = create.start_revision, 0, 0
         form = create.SerializeToString(deterministic=True)
         source = None
@@ -209,7 +209,7 @@ class WatchStream:
         subscription.feed.join(subscription.watcher)
         self._follow(subscription.source)
 
-    async def _open(self, source: FeedSource, form: bytes, watcher: Watcher, start: int) -> None:
+    async def _open(self, source: FeedSource, form: bytes, watcher: ProxiedWatcher, start: int) -> None:
         """Create a watcher at a member."""
         feed, opened = source.open(form, watcher, start)
         self._subscriptions[watcher.watch_id] = Subscription(watcher, feed, source)

@@ -26,7 +26,7 @@ from quorate.storage.backup.etcd_writer import LEASE_ROWS, REVISION, TOMBSTONE
 from quorate.storage.db import schema
 from quorate.storage.db.database import damaged
 from quorate.storage.db.records import KEY_TAG, bytes_field, key_of, key_value_of
-from quorate.storage.db.schema import seal_of
+from quorate.storage.db.schema import history_crc
 from quorate.storage.v2 import tables as v2_tables
 from quorate.wire.messages import MAIN_SHIFT, SUBS_MAX
 
@@ -59,11 +59,11 @@ class Unreadable(Exception):
     """The database is missing, busy, damaged or just being replaced. Storage deals with that; try again later."""
 
 
-class Overtaken(Exception):
+class ChangesCompacted(Exception):
     """Compaction has passed the revision, so the changes after it may be incomplete."""
 
 
-class Marks(NamedTuple):
+class Watermarks(NamedTuple):
     """How far a database has come."""
 
     applied_index: int
@@ -71,7 +71,7 @@ class Marks(NamedTuple):
     compact_revision: int
 
 
-class Position(NamedTuple):
+class HistoryPosition(NamedTuple):
     """A place in the history of a cluster."""
 
     applied_index: int
@@ -81,14 +81,14 @@ class Position(NamedTuple):
     checksum: int  # CRC-32C of this record
 
 
-class Timestamp(NamedTuple):
+class RevisionTime(NamedTuple):
     """The database had this revision at this time."""
 
     time_ms: int
     revision: int
 
 
-class Step(NamedTuple):
+class ChangeStep(NamedTuple):
     """The edits that lead to the state at a time. Only a whole step brings the `TABLES` and `META` up to date."""
 
     time_ms: int
@@ -133,7 +133,7 @@ class ChangeSource:
         assert connection is not None
         return connection
 
-    def marks(self) -> Marks:
+    def marks(self) -> Watermarks:
         with self.transaction() as connection:
             return marks_of(connection)
 
@@ -160,23 +160,23 @@ class ChangeSource:
         return found.st_dev, found.st_ino
 
 
-def marks_of(connection: sqlite3.Connection) -> Marks:
+def marks_of(connection: sqlite3.Connection) -> Watermarks:
     applied_index, _, revision, compact_revision, _ = schema.marks(connection)
-    return Marks(applied_index, revision, compact_revision)
+    return Watermarks(applied_index, revision, compact_revision)
 
 
-def position_at(transaction: Transaction, applied_index: int, revision: int) -> Position:
-    """Compute a position from all records up to it. Overtaken if compaction passes the revision meanwhile."""
+def position_at(transaction: Transaction, applied_index: int, revision: int) -> HistoryPosition:
+    """Compute a position from all records up to it. ChangesCompacted if compaction passes the revision meanwhile."""
 
     @contextmanager
     def checked() -> Iterator[sqlite3.Connection]:
         with transaction() as connection:
             marks = marks_of(connection)
             if not marks.compact_revision <= revision <= marks.revision:
-                raise Overtaken
+                raise ChangesCompacted
             yield connection
 
-    return Position(applied_index, revision, *_scan(checked, revision))
+    return HistoryPosition(applied_index, revision, *_scan(checked, revision))
 
 
 def digest_of(path: Path, revision: int) -> tuple[int, int]:
@@ -187,7 +187,7 @@ def digest_of(path: Path, revision: int) -> tuple[int, int]:
         return marks_of(connection).revision, _scan(lambda: nullcontext(connection), revision)[0]
 
 
-def contradicts(connection: sqlite3.Connection, position: Position) -> bool:
+def contradicts(connection: sqlite3.Connection, position: HistoryPosition) -> bool:
     """Whether a database that has reached the position's revision has another newest record there. Reads one row."""
     for row in connection.execute(_BACKWARDS, (position.revision + 1 << MAIN_SHIFT, 1)).fetchall():
         if row[0] == position.record:
@@ -203,14 +203,14 @@ def tables_of(connection: sqlite3.Connection) -> Content:
 class Follower:
     """Turns the changes after a position into steps. Its first whole step replaces the `TABLES`."""
 
-    def __init__(self, position: Position) -> None:
+    def __init__(self, position: HistoryPosition) -> None:
         self.position = position
         self._compact_revision = -1
         self._sums = _Sums()
         self._lease_rows: set[tuple[int, ...]] = set()
         self._hashes: dict[bytes, dict[bytes, int]] = {}  # of the other values, by bucket and key
 
-    def read(self, connection: sqlite3.Connection, timestamps: Sequence[Timestamp], now_ms: int) -> list[Step]:
+    def read(self, connection: sqlite3.Connection, timestamps: Sequence[RevisionTime], now_ms: int) -> list[ChangeStep]:
         """The next steps, one for each later timestamp; none if nothing has changed. The last one is whole unless there
         is more to read. After an exception nothing counts as read.
         """
@@ -218,7 +218,7 @@ class Follower:
         if marks.applied_index < before.applied_index or marks.revision < before.revision:
             raise Unreadable("the member's database is being rebuilt")
         if marks.compact_revision > before.revision:
-            raise Overtaken
+            raise ChangesCompacted
         records, position = _records_after(connection, before, marks.revision)
         moments = moments_backup.between(connection, before.revision, position.revision)
         edits = [(revision, (MOMENTS, key, value)) for revision, key, value in moments]
@@ -227,11 +227,11 @@ class Follower:
             position = position._replace(applied_index=marks.applied_index)
             table_edits = self._table_edits(connection, marks)
             if steps or table_edits:
-                steps.append(Step(now_ms, position.revision, True, table_edits))
+                steps.append(ChangeStep(now_ms, position.revision, True, table_edits))
         self.position = position
         return steps
 
-    def _table_edits(self, connection: sqlite3.Connection, marks: Marks) -> list[Edit]:
+    def _table_edits(self, connection: sqlite3.Connection, marks: Watermarks) -> list[Edit]:
         """Reads only the parts whose sums have changed. All reads come before the first change of this object."""
         before, sums = self._sums, _sums(connection)
         rows = set(connection.execute(LEASE_ROWS)) if sums.leases != before.leases else None
@@ -278,8 +278,8 @@ def _scan(transaction: Transaction, revision: int) -> tuple[int, int, int]:
 
 
 def _records_after(
-    connection: sqlite3.Connection, position: Position, newest: int
-) -> tuple[list[tuple[int, Edit]], Position]:
+    connection: sqlite3.Connection, position: HistoryPosition, newest: int
+) -> tuple[list[tuple[int, Edit]], HistoryPosition]:
     """A slice of records, each with its revision, and the position after them."""
     applied_index, revision, digest, last, checksum = position
     records: list[tuple[int, Edit]] = []
@@ -309,17 +309,19 @@ def _records_after(
         if revision != newest:
             raise damaged(revision + 1 << MAIN_SHIFT)
     rows.close()
-    return records, Position(applied_index, revision, digest, last, checksum)
+    return records, HistoryPosition(applied_index, revision, digest, last, checksum)
 
 
-def _steps(edits: list[tuple[int, Edit]], timestamps: Sequence[Timestamp], now_ms: int) -> list[Step]:
+def _steps(edits: list[tuple[int, Edit]], timestamps: Sequence[RevisionTime], now_ms: int) -> list[ChangeStep]:
     """Group edits by the first timestamp that included their revision."""
-    steps: list[Step] = []
+    steps: list[ChangeStep] = []
     start = 0
-    for time_ms, revision in chain(timestamps, [Timestamp(now_ms, schema.REVISION_MAX)]):
+    for time_ms, revision in chain(timestamps, [RevisionTime(now_ms, schema.REVISION_MAX)]):
         end = bisect_right(edits, revision, start, key=itemgetter(0))
         if end > start:
-            steps.append(Step(min(time_ms, now_ms), edits[end - 1][0], False, [edit for _, edit in edits[start:end]]))
+            steps.append(
+                ChangeStep(min(time_ms, now_ms), edits[end - 1][0], False, [edit for _, edit in edits[start:end]])
+            )
         if (start := end) == len(edits):
             break
     return steps
@@ -327,7 +329,7 @@ def _steps(edits: list[tuple[int, Edit]], timestamps: Sequence[Timestamp], now_m
 
 def _checksum(record: int, previous: int, crc: int) -> int:
     """The CRC-32C of a record's blob. Its seal also covers `previous`, which depends on the member's compactions."""
-    return crc ^ seal_of(record, previous, b"")
+    return crc ^ history_crc(record, previous, b"")
 
 
 def _sums(connection: sqlite3.Connection) -> _Sums:

@@ -19,7 +19,7 @@ from quorate.proto import auth_pb2, kv_pb2
 from quorate.storage.backup import importer, moments_backup, v2_backup
 from quorate.storage.backup.bbolt.layout import HEAD, MAGIC
 from quorate.storage.backup.bbolt.reader import BboltError, BboltFile
-from quorate.storage.backup.importer import Record, Revisions, TimeToLive, Users
+from quorate.storage.backup.importer import AuthData, CompactRevisions, EtcdRecord, TimeToLive
 from quorate.wire.varints import read_varint
 
 _REVISION: Final = Struct(">QcQ")
@@ -30,7 +30,7 @@ _NOT_ETCDS: Final = (  # raised by records that etcd would not write
 _META_PAGES: Final = (0, *(1 << bits for bits in range(9, 17)))  # the second meta page follows the first after one page
 
 
-class Buckets(Protocol):
+class EtcdBuckets(Protocol):
     """The content of an etcd database file, as `BboltFile` reads it."""
 
     def buckets(self) -> list[bytes]: ...
@@ -103,7 +103,7 @@ def convert(path: Path, target: Path) -> None:
         write_database(file, target)
 
 
-def write_database(file: Buckets, target: Path) -> None:
+def write_database(file: EtcdBuckets, target: Path) -> None:
     """`convert` for a file that is `opened`."""
     importer.write(target, _records(file), _leases(file), _users(file), compactions(file))
     if moments_backup.NAME in file.buckets():
@@ -131,11 +131,11 @@ def hash_kv(path: Path, revision: int, compact_revision: int) -> int:
         return crc
 
 
-def compactions(file: Buckets) -> Revisions:
+def compactions(file: EtcdBuckets) -> CompactRevisions:
     """The latest compact revision, scheduled or finished, and the latest finished one."""
     meta = dict(file.items(b"meta"))
     scheduled, finished = (_main(meta.get(name)) for name in (b"scheduledCompactRev", b"finishedCompactRev"))
-    return Revisions(max(scheduled, finished), finished)
+    return CompactRevisions(max(scheduled, finished), finished)
 
 
 def _main(revision: bytes | None) -> int:
@@ -146,15 +146,15 @@ def _is_tombstone(key: bytes) -> bool:
     return len(key) > _REVISION.size and key.endswith(_TOMBSTONE)
 
 
-def _records(file: Buckets) -> Iterator[Record]:
+def _records(file: EtcdBuckets) -> Iterator[EtcdRecord]:
     for key, value in file.items(b"key"):
         if len(key) < _REVISION.size:
             raise BboltError(f"the revision {key!r} is cut short")
         main, _, sub = _REVISION.unpack_from(key)
-        yield Record(main, sub, _is_tombstone(key), value)
+        yield EtcdRecord(main, sub, _is_tombstone(key), value)
 
 
-def _leases(file: Buckets) -> dict[int, TimeToLive]:
+def _leases(file: EtcdBuckets) -> dict[int, TimeToLive]:
     """Leases by id. A lease is a message of ID (1), TTL (2) and RemainingTTL (3), set only if it is shorter."""
     leases: dict[int, TimeToLive] = {}
     for _, value in file.items(b"lease"):
@@ -168,9 +168,9 @@ def _leases(file: Buckets) -> dict[int, TimeToLive]:
     return leases
 
 
-def _users(file: Buckets) -> Users:
+def _users(file: EtcdBuckets) -> AuthData:
     auth = dict(file.items(b"auth"))
-    return Users(
+    return AuthData(
         auth.get(b"authEnabled") == b"\x01",
         int.from_bytes(auth.get(b"authRevision", b"\x01"), "big"),
         [auth_pb2.User.FromString(value) for _, value in file.items(b"authUsers")],

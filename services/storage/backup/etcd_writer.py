@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from quorate.proto import rpc_pb2
 from quorate.storage.backup import moments_backup, v2_backup
-from quorate.storage.backup.bbolt.writer import Bucket, File, bucket_of, leaves
+from quorate.storage.backup.bbolt.writer import Bucket, NewBboltFile, bucket_of, leaves
 from quorate.storage.db import schema
 from quorate.storage.db.database import damaged
 from quorate.storage.db.records import integer_field
@@ -51,13 +51,13 @@ FROM history ORDER BY id
 _ROWS: Final = f"SELECT id, prev, crc, kv, {_START} - 1, {_KEY_FIELD} FROM history ORDER BY id"  # noqa: S608 - as above
 
 
-def etcd_file(connection: sqlite3.Connection, members: rpc_pb2.MemberListResponse) -> File:
+def etcd_file(connection: sqlite3.Connection, members: rpc_pb2.MemberListResponse) -> NewBboltFile:
     """The file with the state that the connection sees. Keep a transaction open until all pages are written.
 
     DamagedDatabase, also while pages are written, if the content is not what was stored.
     """
     marks = schema.marks(connection)
-    return File(
+    return NewBboltFile(
         [
             Bucket(b"key", list(leaves(connection.execute(_SIZES))), _History(connection).read),
             bucket_of(b"meta", _meta(marks, members)),
@@ -88,7 +88,7 @@ class _History:
         values: list[bytes] = []
         pack = REVISION.pack
         for record, previous, crc, blob, start, key_field_bytes in self._rows.fetchmany(count):
-            if schema.seal_of(record, previous, blob) != crc:
+            if schema.history_crc(record, previous, blob) != crc:
                 raise damaged(record)
             key = pack(record >> MAIN_SHIFT, b"_", record >> 1 & SUBS_MAX - 1)
             if record & 1:
@@ -123,7 +123,7 @@ def leases(rows: Iterable[tuple[Any, ...]]) -> dict[bytes, bytes]:
         lease_key(lease): integer_field(LEASE_ID_TAG, lease)
         + integer_field(TTL_TAG, granted_ttl)
         + integer_field(REMAINING_TAG, remaining_ttl if remaining_ttl < granted_ttl else 0)
-        for lease, granted_ttl, remaining_ttl in schema.opened(rows)
+        for lease, granted_ttl, remaining_ttl in schema.verified(rows)
     }
 
 
@@ -133,7 +133,7 @@ def lease_key(lease: int) -> bytes:
 
 def _alarms(connection: sqlite3.Connection) -> dict[bytes, bytes]:
     """Alarms. The alarm is the key; the value is empty."""
-    rows = schema.opened(connection.execute("SELECT kind, member_id, crc FROM alarm"))
+    rows = schema.verified(connection.execute("SELECT kind, member_id, crc FROM alarm"))
     return {
         rpc_pb2.AlarmMember(memberID=member_id & (1 << 64) - 1, alarm=kind).SerializeToString(): b""
         for kind, member_id in rows
@@ -144,7 +144,7 @@ def auth(connection: sqlite3.Connection) -> dict[bytes, dict[bytes, bytes]]:
     """Users, roles and whether auth is enabled. Tokens are left out, because etcd's members keep their own."""
     status = rpc_pb2.AuthStatusResponse(authRevision=1)
     content: dict[str, dict[bytes, bytes]] = {"user": {}, "role": {}, "token": {}}
-    for kind, name, value in schema.opened(connection.execute("SELECT kind, name, value, crc FROM auth")):
+    for kind, name, value in schema.verified(connection.execute("SELECT kind, name, value, crc FROM auth")):
         if kind == "state":
             status = rpc_pb2.AuthStatusResponse.FromString(value)
         else:

@@ -21,7 +21,7 @@ BYTES_AT_ONCE: Final = 1 << 18
 _INSERT: Final = "INSERT INTO history VALUES (?, ?, ?, ?, ?)"
 
 
-class Record(NamedTuple):
+class EtcdRecord(NamedTuple):
     """One change of one key as etcd stores it. The KeyValue of a tombstone holds only the key."""
 
     main: int
@@ -30,7 +30,7 @@ class Record(NamedTuple):
     key_value: bytes
 
 
-class Users(NamedTuple):
+class AuthData(NamedTuple):
     """All data of the Auth service."""
 
     enabled: bool
@@ -46,7 +46,7 @@ class TimeToLive(NamedTuple):
     remaining: int  # after a restart
 
 
-class Revisions(NamedTuple):
+class CompactRevisions(NamedTuple):
     """Compact revisions, -1 if there was no compaction."""
 
     scheduled_compact: int
@@ -54,7 +54,11 @@ class Revisions(NamedTuple):
 
 
 def write(
-    path: Path, records: Iterable[Record], leases: Mapping[int, TimeToLive], users: Users, revisions: Revisions
+    path: Path,
+    records: Iterable[EtcdRecord],
+    leases: Mapping[int, TimeToLive],
+    users: AuthData,
+    revisions: CompactRevisions,
 ) -> None:
     """Write everything to a new database. `leases` maps ids to times to live."""
     with closing(schema.open_writer(path)) as connection:
@@ -66,13 +70,16 @@ def write(
         connection.execute("BEGIN IMMEDIATE")
         newest, lease_of, revision = _write_history(connection, records)
         connection.executemany(
-            "INSERT INTO lease VALUES (?, ?, ?, ?)", [schema.sealed((lease, *ttl)) for lease, ttl in leases.items()]
+            "INSERT INTO lease VALUES (?, ?, ?, ?)",
+            [schema.checksummed((lease, *ttl)) for lease, ttl in leases.items()],
         )
         attached = [
-            schema.sealed((key, lease)) for key, lease in lease_of.items() if lease in leases and not newest[key] & 1
+            schema.checksummed((key, lease))
+            for key, lease in lease_of.items()
+            if lease in leases and not newest[key] & 1
         ]
         connection.executemany("INSERT INTO attachment VALUES (?, ?, ?)", attached)
-        connection.executemany("INSERT INTO auth VALUES (?, ?, ?, ?)", map(schema.sealed, _auth_rows(users)))
+        connection.executemany("INSERT INTO auth VALUES (?, ?, ?, ?)", map(schema.checksummed, _auth_rows(users)))
         connection.execute(
             "UPDATE state SET revision = ?, scheduled_compact_revision = ?, finished_compact_revision = ?",
             (max(1, revision, revisions.scheduled_compact), *revisions),
@@ -82,7 +89,7 @@ def write(
 
 
 def _write_history(
-    connection: sqlite3.Connection, records: Iterable[Record]
+    connection: sqlite3.Connection, records: Iterable[EtcdRecord]
 ) -> tuple[dict[bytes, int], dict[bytes, int], int]:
     newest: dict[bytes, int] = {}
     lease_of: dict[bytes, int] = {}
@@ -96,7 +103,7 @@ def _write_history(
         record = record_id(main, sub, is_tombstone)
         blob = tombstone_blob(key, main) if is_tombstone else message_field(BLOB_TAG, key_value)
         previous = newest.get(key, 0)
-        rows.append((record, previous, schema.seal_of(record, previous, blob), key, blob))
+        rows.append((record, previous, schema.history_crc(record, previous, blob), key, blob))
         newest[key] = record
         if pair.lease:
             lease_of[key] = pair.lease
@@ -111,7 +118,7 @@ def _write_history(
     return newest, lease_of, main
 
 
-def _auth_rows(users: Users) -> list[tuple[str, str, bytes]]:
+def _auth_rows(users: AuthData) -> list[tuple[str, str, bytes]]:
     state = rpc_pb2.AuthStatusResponse(enabled=users.enabled, authRevision=users.revision)
     return [
         ("state", "", state.SerializeToString()),

@@ -26,7 +26,7 @@ def buckets(connection: sqlite3.Connection) -> list[Bucket]:
     rows = connection.execute("SELECT * FROM moment ORDER BY revision")
 
     def read(count: int) -> tuple[list[bytes], list[bytes]]:
-        some = list(schema.opened(rows.fetchmany(count)))
+        some = list(schema.verified(rows.fetchmany(count)))
         keys = [_REVISION.pack(revision) for revision, *_ in some]
         return keys, [_MOMENT.pack(unix_s, cause) + user for _, unix_s, user, cause in some]
 
@@ -40,7 +40,7 @@ def between(connection: sqlite3.Connection, after: int, last: int) -> list[tuple
     rows = connection.execute("SELECT * FROM moment WHERE revision > ? AND revision <= ?", (after, last))
     return [
         (revision, _REVISION.pack(revision), _MOMENT.pack(unix_s, cause) + user)
-        for revision, unix_s, user, cause in schema.opened(rows)
+        for revision, unix_s, user, cause in schema.verified(rows)
     ]
 
 
@@ -55,5 +55,5 @@ def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
         for key, packed in content:
             (revision,) = _REVISION.unpack(key)
             unix_s, cause = _MOMENT.unpack_from(packed)
-            row = schema.sealed((revision, unix_s, packed[_MOMENT.size :], cause))
+            row = schema.checksummed((revision, unix_s, packed[_MOMENT.size :], cause))
             connection.execute("INSERT INTO moment VALUES (?, ?, ?, ?, ?)", row)

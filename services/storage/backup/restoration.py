@@ -203,7 +203,9 @@ def place(path: Path, index: int, term: int, cluster_id: int, alarms: Iterable[t
 
     `alarms` has pairs of kind and member id. The lineage gets no witness: other members may still hold this entry.
     """
-    rows = [schema.sealed((kind, member_id - (member_id >> 63 << 64))) for kind, member_id in alarms]  # as signed ids
+    rows = [
+        schema.checksummed((kind, member_id - (member_id >> 63 << 64))) for kind, member_id in alarms
+    ]  # as signed ids
     with closing(schema.open_writer(path)) as connection:
         connection.execute("PRAGMA synchronous = FULL")
         connection.execute("BEGIN IMMEDIATE")

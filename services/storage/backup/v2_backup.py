@@ -41,9 +41,9 @@ def buckets(connection: sqlite3.Connection) -> list[Bucket]:
 
 def items(connection: sqlite3.Connection) -> Iterator[tuple[bytes, bytes]]:
     """The keys and values of the bucket, in order. Call it only if the v2 API was used."""
-    for _, index, *_ in schema.opened(connection.execute("SELECT * FROM v2_state")):
+    for _, index, *_ in schema.verified(connection.execute("SELECT * FROM v2_state")):
         yield _NUMBER.pack(ROOT), _NUMBER.pack(index)
-    rows = schema.opened(connection.execute("SELECT * FROM v2_node ORDER BY number"))
+    rows = schema.verified(connection.execute("SELECT * FROM v2_node ORDER BY number"))
     for number, parent, name, created, modified, expires_ns, value in rows:
         head = _NODE.pack(parent, created, modified, expires_ns, value is None, len(name))
         yield _NUMBER.pack(number), head + name + (value or b"")
@@ -57,10 +57,10 @@ def restore(path: Path, content: Iterable[tuple[bytes, bytes]]) -> None:
             if number == ROOT:
                 (index,) = _NUMBER.unpack(packed)
                 state = (0, index, index, Statistics().text())
-                connection.execute("INSERT INTO v2_state VALUES (?, ?, ?, ?, ?)", schema.sealed(state))
+                connection.execute("INSERT INTO v2_state VALUES (?, ?, ?, ?, ?)", schema.checksummed(state))
                 continue
             parent, created, modified, expires_ns, is_dir, name_bytes = _NODE.unpack_from(packed)
             value_at = _NODE.size + name_bytes
             name, value = packed[_NODE.size : value_at], None if is_dir else packed[value_at:]
-            row = schema.sealed((number, parent, name, created, modified, expires_ns, value))
+            row = schema.checksummed((number, parent, name, created, modified, expires_ns, value))
             connection.execute("INSERT INTO v2_node VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)

@@ -34,7 +34,7 @@ from quorate.node.buckets import Buckets
 from quorate.node.disk.directories import sync_directory
 from quorate.node.disk.space import has_room
 from quorate.storage.db import schema
-from quorate.storage.db.schema import seal_of
+from quorate.storage.db.schema import history_crc
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -198,7 +198,7 @@ class Database:
             values: list[int | bytes] = []
             rows = pending[start : start + INSERT_ROWS]
             for record, previous, key, blob in rows:
-                values += (record, previous, seal_of(record, previous, blob), key, blob)
+                values += (record, previous, history_crc(record, previous, blob), key, blob)
             execute(_INSERTS[len(rows) - 1], values)
         self._inserted = len(self.pending)
 
@@ -226,7 +226,7 @@ class Database:
             execute = self.connection.execute
             for statement, parameters in self._changes:
                 execute(statement, parameters)
-            execute(_UPDATE_STATE, schema.sealed(marks))
+            execute(_UPDATE_STATE, schema.checksummed(marks))
         if not self._in_transaction:
             return False
         with self.alone_in_wal():
@@ -372,7 +372,7 @@ class Database:
         if row is None:
             return None
         blob: bytes = row[0]
-        if seal_of(record, row[2], blob) != row[1]:
+        if history_crc(record, row[2], blob) != row[1]:
             raise damaged(record)
         return blob
 
@@ -395,7 +395,7 @@ def read_blobs(connection: sqlite3.Connection, records: Iterable[int]) -> dict[i
     """Read blobs by record id in one statement, so that SQLite walks the list instead of Python."""
     blobs: dict[int, bytes] = {}
     for record, blob, crc, previous in connection.execute(_BLOBS, (f"[{','.join(map(str, records))}]",)):
-        if seal_of(record, previous, blob) != crc:
+        if history_crc(record, previous, blob) != crc:
             raise damaged(record)
         blobs[record] = blob
     return blobs
@@ -406,7 +406,7 @@ def read_in_order(connection: sqlite3.Connection, records: list[int], enough_byt
     blobs: list[bytes] = []
     with closing(connection.execute(_BLOBS, (str(records),))) as rows:
         for record, blob, crc, previous in rows:
-            if seal_of(record, previous, blob) != crc:
+            if history_crc(record, previous, blob) != crc:
                 raise damaged(record)
             blobs.append(blob)
             enough_bytes -= len(blob)
@@ -427,7 +427,7 @@ def blob_bytes(connection: sqlite3.Connection, records: list[int]) -> int:
 def checked(rows: Iterable[tuple[int, int, int, bytes, bytes]]) -> Iterator[Row]:
     """Rows of the table without their checksums. DamagedDatabase if a checksum does not match."""
     for record, previous, crc, key, blob in rows:
-        if seal_of(record, previous, blob) != crc:
+        if history_crc(record, previous, blob) != crc:
             raise damaged(record)
         yield record, previous, key, blob
 

@@ -23,10 +23,10 @@ Databases of format 6 have more tables (see RAISE), those of the v2 API among th
 The columns of a table WITHOUT ROWID are in the order of its primary key. Otherwise PRAGMA quick_check of SQLite 3.40
 reports NULL values that do not exist.
 
-`history.crc` is the CRC-32C of `kv` combined with `id` and `prev` (`seal_of`). It is checked whenever a `kv` is read
-for an answer, because SQLite does not notice a flipped bit inside a value.
+`history.crc` is the CRC-32C of `kv` combined with `id` and `prev` (`history_crc`). It is checked whenever a `kv` is
+read for an answer, because SQLite does not notice a flipped bit inside a value.
 
-The other tables have a `crc` over their other columns (`sealed`). It is checked when they are read, which is at a
+The other tables have a `crc` over their other columns (`checksummed`). It is checked when they are read, which is at a
 start.
 
 `history.key` repeats the key inside `kv`, so that a start loads the index without reading a value.
@@ -350,7 +350,7 @@ _MARKS: Final = f"SELECT {', '.join(MARKS)}, crc FROM state"  # noqa: S608 - nam
 
 def marks(connection: sqlite3.Connection) -> tuple[int, int, int, int, int]:
     """The marks of the database, in the order of MARKS. DamagedDatabase if they are not what was written."""
-    for index, term, revision, scheduled, finished in opened(connection.execute(_MARKS)):
+    for index, term, revision, scheduled, finished in verified(connection.execute(_MARKS)):
         if index < 0 or term < 0 or not 0 < revision <= REVISION_MAX or not -1 <= finished <= scheduled <= revision:
             raise DamagedDatabase("the database is damaged: it stands where none can")
         return index, term, revision, scheduled, finished
@@ -368,23 +368,23 @@ def check_records(connection: sqlite3.Connection, revision: int) -> None:
 def seal(connection: sqlite3.Connection) -> None:
     """Update the checksum of the marks after a statement changed them. Call it before the transaction ends."""
     row = connection.execute(_MARKS).fetchone()
-    connection.execute("UPDATE state SET crc = ?", sealed(row[:-1])[-1:])
+    connection.execute("UPDATE state SET crc = ?", checksummed(row[:-1])[-1:])
 
 
-def sealed(row: tuple[Any, ...]) -> tuple[Any, ...]:
+def checksummed(row: tuple[Any, ...]) -> tuple[Any, ...]:
     """A row followed by its checksum."""
     return *row, int(google_crc32c.value(repr(row).encode()))
 
 
-def opened(rows: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
+def verified(rows: Iterable[tuple[Any, ...]]) -> Iterator[tuple[Any, ...]]:
     """Rows without their checksums. DamagedDatabase if a checksum does not match."""
     for row in rows:
-        if sealed(row[:-1]) != row:
+        if checksummed(row[:-1]) != row:
             raise DamagedDatabase("the database is damaged: a row is not what was written")
         yield row[:-1]
 
 
-def seal_of(record: int, previous: int, blob: bytes) -> int:
+def history_crc(record: int, previous: int, blob: bytes) -> int:
     """The checksum of a row of history. The numbers are folded in by XOR because every change and every read computes
     this.
     """

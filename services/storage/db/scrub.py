@@ -62,7 +62,7 @@ def _verify_records(
     while not is_stopping():
         rows = connection.execute(_ROWS, (last, ROWS_AT_ONCE)).fetchall()
         for record, previous, crc, key, blob in rows:
-            if schema.seal_of(record, previous, blob) != crc or previous >= record or not _is_of(record, key, blob):
+            if schema.history_crc(record, previous, blob) != crc or previous >= record or not _is_of(record, key, blob):
                 raise DamagedDatabase(f"the database is damaged: record {record:x} is not what was written")
         if not rows:
             return

@@ -36,7 +36,7 @@ STILL_PAUSE_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class SnapshotFile:
     """A file that holds the state after the entry `index` of `term`."""
 
     index: int
@@ -44,7 +44,7 @@ class Snapshot:
     path: Path
 
 
-def create(database: Database) -> Snapshot:
+def create(database: Database) -> SnapshotFile:
     """Write a snapshot of the committed state next to the database. Earlier snapshots are deleted.
 
     OSError or sqlite3.OperationalError if it cannot be written.
@@ -60,7 +60,7 @@ def create(database: Database) -> Snapshot:
     drop_snapshots(database.path.parent)
     path = database.path.with_name(f"{index:016x}{SUFFIX}")
     draft.rename(path)
-    return Snapshot(index, term, path)
+    return SnapshotFile(index, term, path)
 
 
 def _copy_committed(database: Database, target: Path) -> None:

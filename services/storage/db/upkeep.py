@@ -18,7 +18,7 @@ SLICE_PAGES: Final = 128  # at most; half a megabyte, one to two milliseconds on
 SLICE_PAGES_MIN: Final = 8
 
 
-class Rest:
+class Pause:
     """The pause after a slice."""
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class Vacuum:
     def __init__(self, database: Database) -> None:
         self._database = database
         self.is_due = False
-        self.rest = Rest()
+        self.rest = Pause()
         self._pages = SLICE_PAGES  # of the next slice
         self.seconds = Buckets(0.1, 2, 13)  # from the request until no page was free
         self._began = 0.0

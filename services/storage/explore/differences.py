@@ -9,10 +9,10 @@ from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import read_blobs
 from quorate.storage.explore.key_history import fill
-from quorate.storage.explore.views import VISIBLE, Budget, View, end_of, fill_moment, time_limited
+from quorate.storage.explore.views import VISIBLE, AnswerRoom, ReadableView, end_of, fill_moment, time_limited
 from quorate.storage.mvcc import moments
 from quorate.storage.mvcc.kvstore import Store
-from quorate.storage.reads.scans import Deferred
+from quorate.storage.reads.scans import DeferredAnswer
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.messages import MAIN_SHIFT
@@ -30,10 +30,10 @@ SELECT c.key, h.prev, c.last FROM changed AS c JOIN history AS h ON h.id = c.fir
 """
 
 
-class Differences:
+class DifferencesRead:
     """One request. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
 
-    def __init__(self, store: Store, view: View, request: explore.Differences) -> None:
+    def __init__(self, store: Store, view: ReadableView, request: explore.Differences) -> None:
         self.revision = request.since
         self._path: Path = store.database.path
         self._request = request
@@ -46,7 +46,7 @@ class Differences:
     def read(self) -> bytes:
         """The Answer. A key that was created and deleted in between does not differ."""
         request, answer = self._request, self._answer
-        budget = Budget(request.limit, KEYS_MAX)
+        budget = AnswerRoom(request.limit, KEYS_MAX)
         bounds = (self.revision + 1 << MAIN_SHIFT, self._last + 1 << MAIN_SHIFT)
         size = 0
         with time_limited(self._path, answer, self._view.parts) as connection:
@@ -74,7 +74,7 @@ class Differences:
         return answer.SerializeToString()
 
 
-def answer(store: Store, readable: IntervalSet, request: explore.Differences) -> Deferred:
+def answer(store: Store, readable: IntervalSet, request: explore.Differences) -> DeferredAnswer:
     """The differences, read later. CallFailed if a revision is compacted or in the future."""
     first = request.since
     if first > store.revision or request.until > store.revision:
@@ -83,4 +83,4 @@ def answer(store: Store, readable: IntervalSet, request: explore.Differences) ->
         raise CallFailed(errors.COMPACTED)
     begin = max(request.key, request.start)
     end = end_of(request.key) if request.prefix else request.key + b"\0"
-    return Deferred(Differences(store, View.of(readable, begin, end), request))
+    return DeferredAnswer(DifferencesRead(store, ReadableView.of(readable, begin, end), request))

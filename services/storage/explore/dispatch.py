@@ -22,7 +22,7 @@ from quorate.storage.auth.store import Rights
 from quorate.storage.db.database import DiskFull
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.storage.machine.state import State
-from quorate.storage.reads.scans import Body, Deferred, Task
+from quorate.storage.reads.scans import Body, DeferredAnswer, Task
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import NODE, UNCHECKED, Caller
@@ -41,7 +41,7 @@ class Explorer:
         self._state = state
         self._usage: dict[object, tuple[float, bytes]] = {}
 
-    def read(self, identity: bytes, body: bytes) -> bytes | Deferred:
+    def read(self, identity: bytes, body: bytes) -> bytes | DeferredAnswer:
         """Answer one request of this caller."""
         request = explore.Question.FromString(body)
         answer = _contained(lambda: self._answer(identity, request))
@@ -50,7 +50,7 @@ class Explorer:
             answer.work = (Task if isinstance(work, Task) else _Read)(work.revision, lambda: _contained(work.read))
         return answer
 
-    def _answer(self, identity: bytes, request: explore.Question) -> bytes | Deferred:
+    def _answer(self, identity: bytes, request: explore.Question) -> bytes | DeferredAnswer:
         # Only members that are explored load these.
         from quorate.storage.explore import differences, key_history, revision_at, search, tree, usage, views
 

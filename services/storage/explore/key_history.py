@@ -9,10 +9,10 @@ from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db.database import checked
 from quorate.storage.db.records import parsed
-from quorate.storage.explore.views import Budget, View, fill_moment, time_limited
+from quorate.storage.explore.views import AnswerRoom, ReadableView, fill_moment, time_limited
 from quorate.storage.mvcc import moments
 from quorate.storage.mvcc.kvstore import Store
-from quorate.storage.reads.scans import Deferred
+from quorate.storage.reads.scans import DeferredAnswer
 from quorate.wire.messages import MAIN_SHIFT
 
 VERSIONS_MAX: Final = 1000
@@ -42,7 +42,7 @@ class KeyHistoryRead:
     def read(self) -> bytes:
         """The Answer."""
         request, answer = self._request, self._answer
-        budget = Budget(request.limit, VERSIONS_MAX)
+        budget = AnswerRoom(request.limit, VERSIONS_MAX)
         below = request.below if 0 < request.below <= answer.revision else answer.revision + 1
         size = 0
         with time_limited(self._path, answer) as connection:
@@ -76,7 +76,7 @@ def fill(version: explore.Version, record: int, blob: bytes, with_value: bool) -
         version.value = pair.value
 
 
-def answer(store: Store, readable: IntervalSet, request: explore.History) -> Deferred:
+def answer(store: Store, readable: IntervalSet, request: explore.History) -> DeferredAnswer:
     """The history of a key. Only for keys that the caller may read."""
-    View.of(readable, request.key, request.key + b"\0")
-    return Deferred(KeyHistoryRead(store, request))
+    ReadableView.of(readable, request.key, request.key + b"\0")
+    return DeferredAnswer(KeyHistoryRead(store, request))

@@ -13,7 +13,7 @@ from quorate.proto import explore_pb2 as explore
 from quorate.storage.explore.views import time_limited
 from quorate.storage.mvcc import moments
 from quorate.storage.mvcc.kvstore import Store
-from quorate.storage.reads.scans import Deferred
+from quorate.storage.reads.scans import DeferredAnswer
 from quorate.wire.messages import MAIN_SHIFT
 
 EMPTY_STORE: Final = 1  # the revision before all changes
@@ -28,7 +28,7 @@ _FOLLOWING: Final = "SELECT min(revision) FROM moment WHERE revision > ?"
 _HAS_RECORD: Final = "SELECT 1 FROM history WHERE id >= ? AND id < ? LIMIT 1"
 
 
-class RevisionAt:
+class RevisionAtRead:
     """One request. It is made on the main thread; `read` runs on a reader thread after everything was committed."""
 
     def __init__(self, store: Store, request: explore.RevisionAt) -> None:
@@ -60,6 +60,6 @@ class RevisionAt:
             found.after, found.after_unix_s = max(revision, self.revision), moment_at(revision).unix_s
 
 
-def answer(store: Store, request: explore.RevisionAt) -> Deferred:
+def answer(store: Store, request: explore.RevisionAt) -> DeferredAnswer:
     """The changes around a second, read later. They name no key, so every user may ask."""
-    return Deferred(RevisionAt(store, request))
+    return DeferredAnswer(RevisionAtRead(store, request))

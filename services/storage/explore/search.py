@@ -13,9 +13,9 @@ from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
 from quorate.storage.db import schema
 from quorate.storage.db.records import parsed
-from quorate.storage.explore.views import QUICK_MS, VISIBLE, Budget, View, deadline, end_of, time_limited
+from quorate.storage.explore.views import QUICK_MS, VISIBLE, AnswerRoom, ReadableView, deadline, end_of, time_limited
 from quorate.storage.mvcc.kvstore import Store
-from quorate.storage.reads.scans import Deferred
+from quorate.storage.reads.scans import DeferredAnswer
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 from quorate.wire.ranges import OPEN_END
@@ -36,9 +36,9 @@ _CANDIDATES: Final = (
 
 def answer(store: Store, readable: IntervalSet, request: explore.Find) -> bytes:
     """The keys of the next slice that contain every word. Case matters only if a word has a capital letter."""
-    view = View.of(readable, request.prefix, end_of(request.prefix))
+    view = ReadableView.of(readable, request.prefix, end_of(request.prefix))
     found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
-    budget = Budget(request.limit, HITS_MAX)
+    budget = AnswerRoom(request.limit, HITS_MAX)
     words = list(request.words)
     keys, is_last = _slice(store, view, request.start, max(1, len(words)))
     found.searched = len(keys)
@@ -53,7 +53,7 @@ def answer(store: Store, readable: IntervalSet, request: explore.Find) -> bytes:
     return found.SerializeToString()
 
 
-def _slice(store: Store, view: View, start: bytes, passes: int) -> tuple[list[bytes], bool]:
+def _slice(store: Store, view: ReadableView, start: bytes, passes: int) -> tuple[list[bytes], bool]:
     """The keys from `start` on that can be searched so many times in one slice, and whether they are the last ones."""
     wanted = max(1, SLICE_KEYS // passes)
     keys: list[bytes] = []
@@ -82,18 +82,18 @@ def _hits(keys: list[bytes], words: list[bytes]) -> list[int]:
     return positions
 
 
-def search_values(store: Store, readable: IntervalSet, request: explore.FindValues) -> Deferred:
+def search_values(store: Store, readable: IntervalSet, request: explore.FindValues) -> DeferredAnswer:
     """The keys whose current value contains every word, the latest change first.
 
     When the time or the limit is reached, `next` names the record below which the search continues.
     """
     from quorate.storage.reads.scans import Task
 
-    view = View.of(readable, request.prefix, end_of(request.prefix))
+    view = ReadableView.of(readable, request.prefix, end_of(request.prefix))
     newest = store.index.newest
     first_below = request.below or (store.revision + 1 << MAIN_SHIFT)
     found = explore.Answer(revision=store.revision, partial=view.is_partial, total=_count(store, view))
-    budget = Budget(request.limit, HITS_MAX)
+    budget = AnswerRoom(request.limit, HITS_MAX)
     words = list(request.words)
     # SQLite finds candidates: it also sees the end of the key and the revisions, which precede the value.
     statement = _CANDIDATES.format(where=VISIBLE + " AND instr(substr(kv, length(key)), ?)" * len(words))
@@ -118,7 +118,7 @@ def search_values(store: Store, readable: IntervalSet, request: explore.FindValu
             found.next = b"%d" % below if below else b""
         return found.SerializeToString()
 
-    return Deferred(Task(max(0, store.compact_revision), work))
+    return DeferredAnswer(Task(max(0, store.compact_revision), work))
 
 
 def _piece_start(connection: sqlite3.Connection, below: int) -> int:
@@ -139,7 +139,7 @@ def _has_words(blob: bytes, words: list[bytes]) -> bool:
     return all(word in value for word in words)
 
 
-def _count(store: Store, view: View) -> int:
+def _count(store: Store, view: ReadableView) -> int:
     """The number of keys that a view shows."""
     spans = (store.index.span(first, OPEN_END if end is None else end) for first, end in view.parts)
     return sum(high - low for low, high in spans)

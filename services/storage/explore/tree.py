@@ -15,7 +15,7 @@ from sortedcontainers import SortedList
 
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
-from quorate.storage.explore.views import Budget, Interval, View, end_of
+from quorate.storage.explore.views import AnswerRoom, Interval, ReadableView, end_of
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -26,11 +26,11 @@ CHANGES_MAX: Final = 5000  # between the revision and the present: a few millise
 
 def answer(store: Store, readable: IntervalSet, request: explore.Tree) -> bytes:
     """The children of a prefix in order, at most CHILDREN_MAX at a time."""
-    view = View.of(readable, request.prefix, end_of(request.prefix))
+    view = ReadableView.of(readable, request.prefix, end_of(request.prefix))
     found = explore.Answer(
         revision=store.revision, compact_revision=store.compact_revision, partial=view.is_partial, total=0
     )
-    budget = Budget(request.limit, CHILDREN_MAX)
+    budget = AnswerRoom(request.limit, CHILDREN_MAX)
     for first, end in view.parts:
         last = end_position(store.index.live, end)
         found.total += max(0, last - store.index.live.bisect_left(first))
@@ -39,7 +39,7 @@ def answer(store: Store, readable: IntervalSet, request: explore.Tree) -> bytes:
     return found.SerializeToString()
 
 
-def _walk(store: Store, part: Interval, request: explore.Tree, found: explore.Answer, budget: Budget) -> None:
+def _walk(store: Store, part: Interval, request: explore.Tree, found: explore.Answer, budget: AnswerRoom) -> None:
     """Add the children of a part."""
     index = store.index
     key, end = part
@@ -159,13 +159,13 @@ def past_answer(store: Store, readable: IntervalSet, request: explore.PastTree) 
     """The children of a prefix in order, at most CHILDREN_MAX at a time. `interrupted`: the revision is too old."""
     tree = request.tree
     revision = store.check_revision(request.revision)
-    view = View.of(readable, tree.prefix, end_of(tree.prefix))
+    view = ReadableView.of(readable, tree.prefix, end_of(tree.prefix))
     found = explore.Answer(revision=revision, compact_revision=store.compact_revision, partial=view.is_partial)
     if _is_too_old(store, revision):
         found.interrupted = True
         return found.SerializeToString()
     keys = LiveKeys(store, revision)
-    budget = Budget(tree.limit, CHILDREN_MAX)
+    budget = AnswerRoom(tree.limit, CHILDREN_MAX)
     for first, end in view.parts:
         found.total += keys.count(first, end)
         if found.next or (tree.start and end is not None and end <= tree.start):
@@ -182,7 +182,7 @@ def _is_too_old(store: Store, revision: int) -> bool:
     return bool(store.database.connection.execute(beyond, (revision + 1 << MAIN_SHIFT, CHANGES_MAX)).fetchall())
 
 
-def _walk_past(keys: LiveKeys, part: Interval, tree: explore.Tree, found: explore.Answer, budget: Budget) -> None:
+def _walk_past(keys: LiveKeys, part: Interval, tree: explore.Tree, found: explore.Answer, budget: AnswerRoom) -> None:
     """Add the children of a part."""
     begin, end = part
     while (nearest := keys.first(begin, end)) is not None:

@@ -7,9 +7,9 @@ from typing import Final
 
 from quorate.proto import explore_pb2 as explore
 from quorate.storage.auth.permissions import IntervalSet
-from quorate.storage.explore.views import TIME_MS_MAX, VISIBLE, Budget, View, deadline, end_of, time_limited
+from quorate.storage.explore.views import TIME_MS_MAX, VISIBLE, AnswerRoom, ReadableView, deadline, end_of, time_limited
 from quorate.storage.mvcc.kvstore import Store
-from quorate.storage.reads.scans import Deferred
+from quorate.storage.reads.scans import DeferredAnswer
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT
 
@@ -66,11 +66,11 @@ _OLDEST: Final = "SELECT min(id), count(*) FROM (SELECT id FROM history ORDER BY
 
 def answer(
     store: Store, readable: IntervalSet, request: explore.Usage, kept: dict[object, tuple[float, bytes]], now: float
-) -> bytes | Deferred:
+) -> bytes | DeferredAnswer:
     """Bytes of each child, the largest first. One such request runs at a time, and its answer is cached."""
     from quorate.storage.reads.scans import Task
 
-    view = View.of(readable, request.prefix, end_of(request.prefix))
+    view = ReadableView.of(readable, request.prefix, end_of(request.prefix))
     place = (request.prefix, request.delimiter, tuple(view.parts), store.database.marks.finished_compact_revision)
     for old in [each for each, (until, _) in list(kept.items()) if now >= until]:
         del kept[old]
@@ -91,7 +91,7 @@ def answer(
             kept[place] = (now + min(KEPT_TIMES * (system.clock.monotonic() - began), KEPT_S_MAX), packed)
         return packed
 
-    return Deferred(Task(max(0, store.compact_revision), work))
+    return DeferredAnswer(Task(max(0, store.compact_revision), work))
 
 
 def _sum_up(connection: sqlite3.Connection, statement: str, values: dict[str, object], ends_at: float) -> bool:
@@ -108,7 +108,7 @@ def _sum_up(connection: sqlite3.Connection, statement: str, values: dict[str, ob
 
 def _add_largest(connection: sqlite3.Connection, found: explore.Answer) -> None:
     found.searched, found.bytes, found.history_bytes = connection.execute(_TOTALS).fetchone()
-    budget = Budget(0, CHILDREN_MAX)
+    budget = AnswerRoom(0, CHILDREN_MAX)
     for path, folder, live, deleted, present, size, changes in connection.execute(_LARGEST, (budget.items,)):
         sizes = {"bytes": present, "history_bytes": size - present}
         found.children.add(path=path, folder=bool(folder), keys=live, deleted=deleted, changes=changes, **sizes)
@@ -117,14 +117,14 @@ def _add_largest(connection: sqlite3.Connection, found: explore.Answer) -> None:
             return
 
 
-def hot(store: Store, readable: IntervalSet, request: explore.Hot) -> Deferred:
+def hot(store: Store, readable: IntervalSet, request: explore.Hot) -> DeferredAnswer:
     """The keys with the most changes among the newest ones. Computed on request, so writes do no counting."""
     from quorate.storage.reads.scans import Task
 
-    view = View.of(readable, request.prefix, end_of(request.prefix))
+    view = ReadableView.of(readable, request.prefix, end_of(request.prefix))
     found = explore.Answer(revision=store.revision, partial=view.is_partial)
     last = min(request.last, HOT_MAX)
-    budget = Budget(request.limit, HOT_KEYS_MAX)
+    budget = AnswerRoom(request.limit, HOT_KEYS_MAX)
 
     def work() -> bytes:
         with time_limited(store.database.path, found, view.parts) as connection:
@@ -139,4 +139,4 @@ def hot(store: Store, readable: IntervalSet, request: explore.Hot) -> Deferred:
                     break
         return found.SerializeToString()
 
-    return Deferred(Task(max(0, store.compact_revision), work))
+    return DeferredAnswer(Task(max(0, store.compact_revision), work))

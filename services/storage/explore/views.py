@@ -29,7 +29,7 @@ VISIBLE: Final = "(SELECT beyond IS NULL OR key < beyond FROM visible WHERE firs
 _VISIBLE_TABLE: Final = "CREATE TEMP TABLE visible (first BLOB PRIMARY KEY, beyond BLOB) WITHOUT ROWID"
 
 
-class Budget:
+class AnswerRoom:
     """The number of items and bytes that still fit into an answer."""
 
     def __init__(self, wanted: int, items_max: int) -> None:
@@ -47,14 +47,14 @@ class Budget:
         self._bytes -= size
 
 
-class View(NamedTuple):
+class ReadableView(NamedTuple):
     """The parts of an interval that a caller may read. `is_partial` tells whether some of the interval is hidden."""
 
     parts: list[Interval]
     is_partial: bool
 
     @classmethod
-    def of(cls, readable: IntervalSet, begin: bytes, end: bytes | None) -> View:
+    def of(cls, readable: IntervalSet, begin: bytes, end: bytes | None) -> ReadableView:
         """The view of an interval. PERMISSION_DENIED if the caller may read nothing of it."""
         parts = readable.within(begin, end)
         if not parts:

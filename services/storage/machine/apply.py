@@ -28,7 +28,7 @@ from quorate.wire.errors import CallFailed
 from quorate.wire.identity import TokenGrant
 from quorate.wire.messages import RESULT, STORAGE_WORKER, Chunk, Op, commands_of, split_stamp
 from quorate.wire.requests import LEASE_COST_BYTES, plain_put_end, put_cost, txn_cost
-from quorate.wire.v2 import Method, V2Error, V2Request
+from quorate.wire.v2 import V2Error, V2Method, V2Request
 from quorate.wire.versions import CLUSTER_VERSION_OF_LEVEL_0
 
 AUTH_COMMANDS: Final = frozenset(audit.AUTH_LINES)
@@ -296,11 +296,11 @@ class Applier:
         lease.
         """
         request = V2Request.unpack(body)
-        if request.method == Method.SYNC:
+        if request.method == V2Method.SYNC:
             if not self.alarms.is_corrupt:
                 self.v2_store.expire(request.time_ns)
             return b""
-        cost = 0 if request.method == Method.DELETE else put_cost(request.path, request.value)
+        cost = 0 if request.method == V2Method.DELETE else put_cost(request.path, request.value)
         self.alarms.check_write(cost)
         try:
             event = self.v2_store.do(request)

@@ -40,7 +40,7 @@ CALLERS_MAX: Final = 65_536  # size of the cache; when it is exceeded, all calle
 NOBODY: Final = Caller("", 0)
 
 
-class Known(NamedTuple):
+class KnownCaller(NamedTuple):
     """A caller and its current permissions. None if each request has to find its own error."""
 
     caller: Caller
@@ -56,7 +56,7 @@ class Authorizer:
         self._access = Access(auth, lessor.keys_of)
         self._lessor = lessor
         self._epoch = auth.epoch
-        self._callers: dict[bytes, Known] = {}
+        self._callers: dict[bytes, KnownCaller] = {}
         self._checks: dict[int, Check] = {
             Op.RANGE: self._range,
             Op.RANGE_CHUNK: self._range,
@@ -102,14 +102,14 @@ class Authorizer:
         """The caller that an identity stands for."""
         return self._known(identity).caller
 
-    def _known(self, identity: bytes) -> Known:
+    def _known(self, identity: bytes) -> KnownCaller:
         if self._epoch != self._auth.epoch or len(self._callers) > CALLERS_MAX:
             self._callers.clear()
             self._epoch = self._auth.epoch
         known = self._callers.get(identity)
         if known is None:
             caller = Caller.unpack(identity) if identity else NOBODY
-            known = self._callers[identity] = Known(caller, self._auth.rights_of(caller))
+            known = self._callers[identity] = KnownCaller(caller, self._auth.rights_of(caller))
         return known
 
     def _permission(self, caller: Caller | None, body: bytes) -> None:

@@ -11,10 +11,10 @@ import sqlite3
 from typing import Any, Final
 
 from quorate.storage.db.database import Database
-from quorate.storage.db.schema import opened, sealed
+from quorate.storage.db.schema import checksummed, verified
 from quorate.storage.machine.lessor import RENEWED
 from quorate.wire.lineage import Lineage, checksum_of
-from quorate.wire.messages import EntryKind
+from quorate.wire.messages import AppliedKind
 
 ROW_ID: Final = 0  # SQLite numbers the other rows from 1
 WRITE: Final = "INSERT OR REPLACE INTO renewal VALUES (?, ?, ?)"
@@ -23,11 +23,11 @@ WITNESS_ENTRIES: Final = 64  # between two witnesses: a witness costs a page, an
 
 def row_of(lineage: Lineage) -> tuple[Any, ...]:
     """The parameters of WRITE."""
-    return ROW_ID, *sealed((b"".join(RENEWED.pack(number, 0) for number in lineage),))
+    return ROW_ID, *checksummed((b"".join(RENEWED.pack(number, 0) for number in lineage),))
 
 
 def stored(connection: sqlite3.Connection) -> Lineage:
-    for (record,) in opened(connection.execute("SELECT leases, crc FROM renewal WHERE id = ?", (ROW_ID,))):
+    for (record,) in verified(connection.execute("SELECT leases, crc FROM renewal WHERE id = ?", (ROW_ID,))):
         return Lineage(*(number for number, _ in RENEWED.iter_unpack(record)))
     return Lineage()
 
@@ -43,7 +43,7 @@ class StoredLineage:
     def note(self, cluster_id: int, index: int, payload: bytes, kind: int) -> None:
         """Record that an entry of this cluster is being applied."""
         lineage = self.current._replace(cluster_id=cluster_id)
-        if kind == EntryKind.BATCH:
+        if kind == AppliedKind.BATCH:
             lineage = Lineage(cluster_id, index, checksum_of(payload))
             self.due_index = index + WITNESS_ENTRIES
         if lineage != self.current:

@@ -15,7 +15,7 @@ from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.storage.auth.store import AuthStore, RowChange
 from quorate.storage.db.database import Database
-from quorate.storage.db.schema import DamagedDatabase, opened, sealed
+from quorate.storage.db.schema import DamagedDatabase, checksummed, verified
 from quorate.storage.machine import lineage
 from quorate.storage.machine.alarms import Alarms, Space
 from quorate.storage.machine.authorizer import Authorizer
@@ -77,7 +77,7 @@ class State:
         execute = self.database.connection.execute
 
         def read(table: str, columns: str, order: str = "") -> Iterator[tuple[Any, ...]]:
-            return opened(execute(f"SELECT {columns}, crc FROM {table} {order}"))  # noqa: S608 - names of ours
+            return verified(execute(f"SELECT {columns}, crc FROM {table} {order}"))  # noqa: S608 - names of ours
 
         self.lessor = Lessor(lease_ttl_min)
         self.lessor.load(
@@ -125,27 +125,27 @@ class State:
                     later("DELETE FROM lease WHERE id = ?", lease_id)
                 else:
                     row = (lease_id, lease.granted_ttl, lease.remaining_ttl)
-                    later("INSERT OR REPLACE INTO lease VALUES (?, ?, ?, ?)", *sealed(row))
+                    later("INSERT OR REPLACE INTO lease VALUES (?, ?, ?, ?)", *checksummed(row))
             lessor.dirty_leases = set()
         renewals, is_all = lessor.drain_renewals()
         if is_all:
             later("DELETE FROM renewal WHERE id != ?", lineage.ROW_ID)
         if renewals:
-            later("INSERT INTO renewal (leases, crc) VALUES (?, ?)", *sealed((bytes(renewals),)))
+            later("INSERT INTO renewal (leases, crc) VALUES (?, ?)", *checksummed((bytes(renewals),)))
         if lessor.dirty_keys:
             for key in lessor.dirty_keys:
                 attached = lessor.lease_of.get(key)
                 if attached is None:
                     later("DELETE FROM attachment WHERE key = ?", key)
                 else:
-                    later("INSERT OR REPLACE INTO attachment VALUES (?, ?, ?)", *sealed((key, attached)))
+                    later("INSERT OR REPLACE INTO attachment VALUES (?, ?, ?)", *checksummed((key, attached)))
             lessor.dirty_keys = set()
 
     def _persist_alarms(self) -> None:
         later = self.database.later
         for (kind, member_id), is_on in self.alarms.changes:
             if is_on:
-                later("INSERT OR REPLACE INTO alarm VALUES (?, ?, ?)", *sealed((int(kind), _signed(member_id))))
+                later("INSERT OR REPLACE INTO alarm VALUES (?, ?, ?)", *checksummed((int(kind), _signed(member_id))))
             else:
                 later("DELETE FROM alarm WHERE member_id = ? AND kind = ?", _signed(member_id), kind)
         self.alarms.changes = []
@@ -156,7 +156,7 @@ class State:
             if value is None:
                 later("DELETE FROM auth WHERE kind = ? AND name = ?", table, name)
             else:
-                later("INSERT OR REPLACE INTO auth VALUES (?, ?, ?, ?)", *sealed((table, name, value)))
+                later("INSERT OR REPLACE INTO auth VALUES (?, ?, ?, ?)", *checksummed((table, name, value)))
         self.auth.changes = []
 
     def _persist_v2(self) -> None:

@@ -56,7 +56,7 @@ _OPERANDS: Final = {
 }
 
 
-class Plan:
+class TxnPlan:
     """The path through a transaction: the branch that its compares chose, and the plans of nested transactions.
 
     A step is the name of an operation and its request. For a nested transaction it is the name and the nested plan.
@@ -74,7 +74,7 @@ class Plan:
         for operation in (request.success if self.succeeded else request.failure)[:]:
             name = operation.WhichOneof("request")
             if name == "request_txn":
-                self.steps.append((name, Plan(store, operation.request_txn)))
+                self.steps.append((name, TxnPlan(store, operation.request_txn)))
             else:
                 self.steps.append((name, getattr(operation, name) if name else None))
 
@@ -84,7 +84,7 @@ def run(store: Store, lessor: Lessor, request: rpc_pb2.TxnRequest) -> bytes:
 
     The caller has checked everything that does not depend on the state, and ends the store's transaction.
     """
-    plan = Plan(store, request)
+    plan = TxnPlan(store, request)
     if check(store, lessor, plan, []) > DELETIONS_MAX:
         raise CallFailed(errors.REQUEST_TOO_LARGE)
     return execute(store, lessor, plan)
@@ -142,7 +142,7 @@ def _relation(compare: rpc_pb2.Compare) -> Callable[[Any, Any], bool]:
 # --- checks ----------------------------------------------------------------------------------------------------------
 
 
-def check(store: Store, lessor: Lessor, plan: Plan, deleted: list[tuple[bytes, bytes]]) -> int:
+def check(store: Store, lessor: Lessor, plan: TxnPlan, deleted: list[tuple[bytes, bytes]]) -> int:
     """Check that every operation of the path is possible on the state before the transaction; otherwise CallFailed.
 
     Returns the maximum number of keys that the path deletes. `deleted` holds the intervals deleted by operations before
@@ -194,7 +194,7 @@ def check_kept(key: bytes, deleted: Iterable[tuple[bytes, bytes]]) -> None:
 # --- execution -------------------------------------------------------------------------------------------------------
 
 
-def execute(store: Store, lessor: Lessor, plan: Plan) -> bytes:
+def execute(store: Store, lessor: Lessor, plan: TxnPlan) -> bytes:
     """Run the operations of a checked path. Returns the fields of the TxnResponse after its header."""
     fields = [SUCCEEDED_FIELD] if plan.succeeded else []
     plain_put = b""  # the response of a put without prev_kv, which is the same for all

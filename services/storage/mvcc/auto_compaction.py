@@ -60,7 +60,7 @@ class Periodic:
         return oldest
 
 
-class Revisions:
+class ByRevisions:
     """Keeps the last `retention` revisions."""
 
     def __init__(self, retention: int, now: float) -> None:
@@ -80,6 +80,6 @@ def policy(mode: str, retention: str, now: float) -> Policy:
     disables it.
     """
     if mode == "revision":
-        return Revisions(int(retention), now) if int(retention) else Never()
+        return ByRevisions(int(retention), now) if int(retention) else Never()
     seconds = int(retention) * HOUR_S if retention.isdigit() else duration_ns(retention) / 1e9
     return Periodic(seconds, now) if seconds else Never()

@@ -22,7 +22,7 @@ from typing import Final
 from quorate.node import logs
 from quorate.node.buckets import Buckets
 from quorate.storage.db.schema import PAGE_BYTES
-from quorate.storage.db.upkeep import SLICE_S, Rest, next_size
+from quorate.storage.db.upkeep import SLICE_S, Pause, next_size
 from quorate.storage.mvcc.kvstore import Store
 from quorate.wire import system
 from quorate.wire.messages import MAIN_SHIFT, main_revision
@@ -58,7 +58,7 @@ class Compaction:
         self._dead: dict[int, bytes] = {}  # keys of the tombstones among the collected records
         self._uncommitted = 0  # deleted in the open transaction
         self._commits = 0  # of the database, at the end of the last slice
-        self.rest = Rest()
+        self.rest = Pause()
         self._uncommitted_max = UNCOMMITTED_MAX  # so many fit into a commit of a slice's length
         self.records_dropped = 0
         self.slice_ms = Buckets(1, 2, 13)

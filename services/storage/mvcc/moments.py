@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from quorate.storage.db.schema import REVISION_MAX, opened, sealed
+from quorate.storage.db.schema import REVISION_MAX, checksummed, verified
 from quorate.wire.messages import MAIN_SHIFT
 
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ class Moments:
     def persist(self) -> None:
         """Add the new rows to the next transaction."""
         for moment in self._new[self._persisted :]:
-            self._database.later(_INSERT, *sealed(tuple(moment)))
+            self._database.later(_INSERT, *checksummed(tuple(moment)))
             self._database.note_written(ROW_BYTES + len(moment.user))
         self._persisted = len(self._new)
 
@@ -151,11 +151,11 @@ def interrupt(connection: sqlite3.Connection) -> None:
     if is_there(connection):
         (revision,) = connection.execute("SELECT revision FROM state").fetchone()
         if _read(connection, revision).unix_s:
-            connection.execute(_INSERT, sealed(tuple(UNKNOWN._replace(revision=revision + 1))))
+            connection.execute(_INSERT, checksummed(tuple(UNKNOWN._replace(revision=revision + 1))))
 
 
 def _read(connection: sqlite3.Connection, revision: int) -> Moment:
-    for row in opened(connection.execute(_AT, (revision,))):
+    for row in verified(connection.execute(_AT, (revision,))):
         return Moment(*row)
     return UNKNOWN
 

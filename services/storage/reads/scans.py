@@ -54,7 +54,7 @@ class Task:
         self.read = read
 
 
-class Deferred:
+class DeferredAnswer:
     """An answer that a reader thread will produce."""
 
     __slots__ = ("work",)
@@ -223,7 +223,7 @@ def _pieces(fetch: ranges.Fetch, records: list[int], start: int = 0) -> Iterator
         count = max(1, min(FETCH_RECORDS, PART_BYTES * len(piece) // sum(map(len, piece))))
 
 
-class Page(Scan):
+class LargePage(Scan):
     """A plain range of few keys whose values are too large for one turn, such as a page of a list of Kubernetes.
 
     The main thread fetches them in slices, from memory if they are recent. That needs no commit, no connection and no

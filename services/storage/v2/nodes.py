@@ -127,7 +127,7 @@ def timestamp(time_ns: int) -> str:
     return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(seconds))}{fraction}Z"
 
 
-class Expiry:
+class ExpiryHeap:
     """A heap by time and path, so that all members remove nodes in the same order.
 
     A node whose time changes gets a second entry. The first one is outdated, and is skipped.

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from typing import Final, Generic
 
 from quorate.storage.v2.events import EventWindow, Place, V2Event, Waits, event_of, nothing_until
-from quorate.storage.v2.nodes import NAMESPACE_BYTES, SECOND_NS, Expiry, V2Node
-from quorate.wire.v2 import KEYS, Ecode, Event, Method, V2Error, V2Request, Wait
+from quorate.storage.v2.nodes import NAMESPACE_BYTES, SECOND_NS, ExpiryHeap, V2Node
+from quorate.wire.v2 import KEYS, Ecode, Event, V2Error, V2Method, V2Request, Wait
 
 FIRST_INDEX: Final = 3  # etcd's members have recorded themselves by then; clients take an index of 0 for none
 ROOT: Final = 0  # numbers of the two directories that are always there
@@ -45,7 +45,7 @@ class V2Tree(Generic[Place]):
         """`cleared_index` is that of the last event that is no longer in the history."""
         self.index = index
         self.history = EventWindow(cleared_index)
-        self.expiry = Expiry()
+        self.expiry = ExpiryHeap()
         self.waits: Waits[Place] = Waits()
         self.statistics = Statistics()
         self.changed_nodes: dict[int, V2Node | None] = {}  # to be written; None: removed
@@ -54,12 +54,12 @@ class V2Tree(Generic[Place]):
         self._newest_number = ROOT
         self.keys_root = V2Node(KEYS_ROOT, self.root, KEYS[1:], None, 0)
         self.add(self.keys_root)
-        self._methods: dict[Method, Callable[[V2Request], Event]] = {
-            Method.GET: self._get,
-            Method.QGET: self._get,
-            Method.PUT: self._put,
-            Method.POST: self._post,
-            Method.DELETE: self._delete,
+        self._methods: dict[V2Method, Callable[[V2Request], Event]] = {
+            V2Method.GET: self._get,
+            V2Method.QGET: self._get,
+            V2Method.PUT: self._put,
+            V2Method.POST: self._post,
+            V2Method.DELETE: self._delete,
         }
 
     def add(self, node: V2Node) -> None:

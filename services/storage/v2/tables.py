@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from quorate.storage.db.schema import opened, sealed
+from quorate.storage.db.schema import checksummed, verified
 from quorate.storage.v2.events import V2Event
 from quorate.storage.v2.nodes import V2Node
 from quorate.storage.v2.store import KEYS_ROOT, ROOT, V2Tree
@@ -27,7 +27,7 @@ def load(connection: sqlite3.Connection) -> V2Tree[Any]:
         return V2Tree()
 
     def read(statement: str) -> Iterator[tuple[Any, ...]]:
-        return opened(connection.execute(statement))
+        return verified(connection.execute(statement))
 
     ((_, index, cleared_index, statistics),) = read("SELECT * FROM v2_state")
     store: V2Tree[Any] = V2Tree(index, cleared_index)
@@ -60,16 +60,16 @@ def write(store: V2Tree[Any], later: Callable[..., None]) -> int:
             continue
         value = None if node.is_dir else node.value
         row = (number, node.parent.number, node.name, node.created_index, node.modified_index, node.expires_ns, value)
-        later("INSERT OR REPLACE INTO v2_node VALUES (?, ?, ?, ?, ?, ?, ?, ?)", *sealed(row))
+        later("INSERT OR REPLACE INTO v2_node VALUES (?, ?, ?, ?, ?, ?, ?, ?)", *checksummed(row))
         size_bytes += len(node.name) + len(node.value)
     for change in store.new_changes:
         if change.etcd_index > store.history.cleared_index:
             event = tuple(int(field) if isinstance(field, bool) else field for field in change)
-            later("INSERT INTO v2_event VALUES (?, ?, ?, ?, ?, ?, ?)", *sealed(event))
+            later("INSERT INTO v2_event VALUES (?, ?, ?, ?, ?, ?, ?)", *checksummed(event))
             size_bytes += len(change.path) + len(change.body)
     later("DELETE FROM v2_event WHERE etcd_index <= ?", store.history.cleared_index)
     state = (0, store.index, store.history.cleared_index, store.statistics.text())
-    later("INSERT OR REPLACE INTO v2_state VALUES (?, ?, ?, ?, ?)", *sealed(state))
+    later("INSERT OR REPLACE INTO v2_state VALUES (?, ?, ?, ?, ?)", *checksummed(state))
     store.changed_nodes = {}
     store.new_changes = []
     return size_bytes

@@ -34,8 +34,8 @@ ROOM_BYTES = 2 * PART_BYTES
 class Transfer:
     """One list with both of its ends. The client returns no window until `is_reading` is set."""
 
-    def __init__(self, door: Worker, writer: asyncio.StreamWriter) -> None:
-        self.door, self.writer = door, writer
+    def __init__(self, api: Worker, writer: asyncio.StreamWriter) -> None:
+        self.api, self.writer = api, writer
         self.client = h2.connection.H2Connection(h2.config.H2Configuration(header_encoding="utf-8"))
         self.is_reading = False
         self.received = b""
@@ -65,15 +65,15 @@ class Transfer:
 
     @property
     def room(self) -> int:
-        return self.door.fake.rooms.get(self.place, 0)
+        return self.api.fake.rooms.get(self.place, 0)
 
     @property
     def download(self) -> downloads.Download:
-        return self.door.ring._downloads.running[self.place]
+        return self.api.ring._downloads.running[self.place]
 
     def send_part(self, marks: int = 0) -> None:
         marks |= DROPPABLE | FIRST_PART * (self.sent_parts == 0) | LAST_PART * (self.sent_parts == len(PARTS) - 1)
-        self.door.fake.send_part(self.place, marks, PARTS[self.sent_parts])
+        self.api.fake.send_part(self.place, marks, PARTS[self.sent_parts])
         self.sent_parts += 1
 
     async def stall(self) -> None:
@@ -92,35 +92,35 @@ class Transfer:
             self.send_part()
 
     def leaves_nothing(self) -> bool:
-        server = self.door.server
+        server = self.api.server
         held = [connection.held_bytes or connection._long_answers for connection in server.connections]
-        return not (self.door.ring._downloads.running or self.door.ring.waiting or server.shares.units or any(held))
+        return not (self.api.ring._downloads.running or self.api.ring.waiting or server.shares.units or any(held))
 
 
 @contextlib.asynccontextmanager
 async def transfer(user: str = "") -> AsyncIterator[Transfer]:
     async with worker(
         limits=ConnectionLimits(send_high_bytes=100_000, send_low_bytes=20_000), request_timeout_s=30
-    ) as door:
-        reader, writer = await asyncio.open_connection(*door.host_and_port)
-        made = Transfer(door, writer)
+    ) as api:
+        reader, writer = await asyncio.open_connection(*api.host_and_port)
+        made = Transfer(api, writer)
         made.client.initiate_connection()
         listening = asyncio.ensure_future(made.listen(reader))
         headers = request_headers(RANGE)
         if user:
-            door.fake.tokens["token"] = user
-            door.fake.say_auth(True, 1)
-            await until(lambda: door.calls.callers.state.enabled)
-            door.calls.set_limits({user: Limit(bytes_per_s=len(WHOLE) // 50)})
+            api.fake.tokens["token"] = user
+            api.fake.say_auth(True, 1)
+            await until(lambda: api.calls.callers.state.enabled)
+            api.calls.set_limits({user: Limit(bytes_per_s=len(WHOLE) // 50)})
             headers = request_headers(RANGE, ("token", "token"))
-        door.fake.unanswered, door.fake.answers_tokens = [], True
+        api.fake.unanswered, api.fake.answers_tokens = [], True
         made.client.send_headers(1, headers)
         made.client.send_data(1, message(LIST), end_stream=True)
         made.return_window(0)
-        await until(lambda: door.fake.unanswered)
-        (made.place,) = door.fake.unanswered
+        await until(lambda: api.fake.unanswered)
+        (made.place,) = api.fake.unanswered
         made.send_part()
-        door.fake.send_to_worker(Kind.RESULT_SIZE, RESULT_BYTES.pack(*made.place, len(WHOLE)))
+        api.fake.send_to_worker(Kind.RESULT_SIZE, RESULT_BYTES.pack(*made.place, len(WHOLE)))
         await until(lambda: made.room)
         try:
             yield made
@@ -143,30 +143,30 @@ async def test_storage_gets_room_only_as_the_client_reads(user: str) -> None:
         await until(lambda: one.end is not None)
         assert ("0", message(WHOLE)) == (one.end, one.received)
         assert one.leaves_nothing()
-        assert not user or one.door.calls.limiter.allowances[user].wait_s > 1
+        assert not user or one.api.calls.limiter.allowances[user].wait_s > 1
 
 
 def restart_storage(one: Transfer) -> None:
-    one.door.fake.stop_storage()
-    one.door.fake.start_storage()
+    one.api.fake.stop_storage()
+    one.api.fake.start_storage()
 
 
 def stall_for_long(one: Transfer) -> None:
-    one.download.check(one.door.ring.now(), 30)
+    one.download.check(one.api.ring.now(), 30)
     one.download._moved_at -= downloads.STALL_S_MAX
 
 
 def send_too_much(one: Transfer) -> None:
-    one.door.fake.send_part(one.place, 0, WHOLE)
+    one.api.fake.send_part(one.place, 0, WHOLE)
 
 
 def fill_without_ending(one: Transfer) -> None:
-    one.door.fake.send_part(one.place, 0, b"".join(PARTS[one.sent_parts :]))
+    one.api.fake.send_part(one.place, 0, b"".join(PARTS[one.sent_parts :]))
 
 
 FAULTS = {
     "storage restarts": restart_storage,
-    "a compaction": lambda one: one.door.fake.send_to_worker(Kind.DROP_RESULT, RESULT_PART.pack(*one.place, 0)),
+    "a compaction": lambda one: one.api.fake.send_to_worker(Kind.DROP_RESULT, RESULT_PART.pack(*one.place, 0)),
     "a second answer begins": lambda one: one.send_part(FIRST_PART),
     "the answer ends early": lambda one: one.send_part(LAST_PART),
     "the answer is too long": send_too_much,
@@ -184,7 +184,7 @@ async def test_a_fault_within_the_answer_resets_the_stream(fault: str) -> None:
         assert (REFUSED_STREAM, message(WHOLE)[:65_535]) == (one.end, one.received)
         assert one.leaves_nothing()
         if fault != "storage restarts":
-            await until(lambda: one.place in one.door.fake.dropped)
+            await until(lambda: one.place in one.api.fake.dropped)
 
 
 async def test_a_silent_storage_has_the_time_limit_of_a_request_and_a_slow_client_has_none() -> None:
@@ -194,7 +194,7 @@ async def test_a_silent_storage_has_the_time_limit_of_a_request_and_a_slow_clien
         one.download._moved_at += 50
         one.return_window(1)
         await until(lambda: len(one.received) > 65_535)
-        one.download.check(one.door.ring.now() + 50, 30)
+        one.download.check(one.api.ring.now() + 50, 30)
         assert one.download.sink is not None
         await one.read(one.sent_parts)
         await until(lambda: not one.download._is_blocked)
@@ -212,31 +212,31 @@ async def test_storage_drops_the_answer_of_a_client_that(how: str) -> None:
             one.return_window(0)
         else:
             one.writer.close()
-        await until(lambda: one.place in one.door.fake.dropped)
+        await until(lambda: one.place in one.api.fake.dropped)
         assert one.leaves_nothing()
 
 
 async def test_a_stalled_client_frees_its_share() -> None:
     async with transfer() as one:
         await one.stall()
-        one.door.server.tick(one.door.ring.now())
-        assert 0 == one.door.server.shares.units
+        one.api.server.tick(one.api.ring.now())
+        assert 0 == one.api.server.shares.units
 
 
 @pytest.mark.parametrize("is_compacted", [False, True])
 async def test_a_caller_that_needs_the_whole_answer_has_room_for_all_of_it(is_compacted: bool) -> None:
-    async with worker() as door:
-        door.fake.unanswered, ends = [], []
-        door.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end))
-        await until(lambda: door.fake.unanswered)
-        (place,) = door.fake.unanswered
-        door.fake.send_part(place, FIRST_PART, b"ab")
-        door.fake.send_to_worker(Kind.RESULT_SIZE, RESULT_BYTES.pack(*place, 3))
-        await until(lambda: door.fake.rooms == {place: 3})
+    async with worker() as api:
+        api.fake.unanswered, ends = [], []
+        api.calls.unary(RANGE, LIST, {}, lambda *end: ends.append(end))
+        await until(lambda: api.fake.unanswered)
+        (place,) = api.fake.unanswered
+        api.fake.send_part(place, FIRST_PART, b"ab")
+        api.fake.send_to_worker(Kind.RESULT_SIZE, RESULT_BYTES.pack(*place, 3))
+        await until(lambda: api.fake.rooms == {place: 3})
         if is_compacted:
-            door.fake.send_to_worker(Kind.DROP_RESULT, RESULT_PART.pack(*place, 0))
+            api.fake.send_to_worker(Kind.DROP_RESULT, RESULT_PART.pack(*place, 0))
         else:
-            door.fake.send_part(place, LAST_PART, b"c")
+            api.fake.send_part(place, LAST_PART, b"c")
         await until(lambda: ends)
         assert [(errors.COMPACTED, b"") if is_compacted else (None, b"abc")] == ends
 
@@ -248,12 +248,12 @@ async def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_re
 
     async with transfer() as one:
         await one.stall()
-        (connection,) = one.door.server.connections
+        (connection,) = one.api.server.connections
         connection.pause_writing()
         connection.engine.streams.open[1].send_window = window
         download = one.download
         for minutes in range(3):
-            download.check(one.door.ring.now() + minutes * (downloads.STALL_S_MAX + 1), 30)
+            download.check(one.api.ring.now() + minutes * (downloads.STALL_S_MAX + 1), 30)
         assert bool(is_reading and window) == (download.sink is not None)
 
 

@@ -14,7 +14,7 @@ from quorate.api.calls.dispatch import StreamRoute
 from quorate.api.concurrency.recipes import RecipeKeys, Waiter
 from quorate.api.credentials.passwords import Passwords
 from quorate.api.v3rpc import kv
-from quorate.api.v3rpc.snapshot import Download
+from quorate.api.v3rpc.snapshot import SnapshotCall
 from quorate.proto import rpc_pb2, v3election_pb2, v3lock_pb2
 from quorate.wire import errors
 from quorate.wire.errors import EtcdError
@@ -62,7 +62,7 @@ PLACES: dict[str, tuple[object, str, Any, Callable[[grpc.aio.Channel], Awaitable
         lambda c: unary(c, "/etcdserverpb.KV/Put", rpc_pb2.PutRequest(key=b"k", prev_kv=True)),
     ),
     "a request of a stream": (
-        Download,
+        SnapshotCall,
         "send",
         breaks,
         lambda c: streamed(c, "/etcdserverpb.Maintenance/Snapshot", rpc_pb2.SnapshotRequest()),
@@ -74,7 +74,7 @@ PLACES: dict[str, tuple[object, str, Any, Callable[[grpc.aio.Channel], Awaitable
 async def test_a_bug_fails_one_call_and_is_logged(place, monkeypatch, caplog):
     caplog.set_level(logging.INFO)
     target, name, substitute, call = PLACES[place]
-    async with worker() as door, door.channel() as channel:
+    async with worker() as api, api.channel() as channel:
         await put(channel, b"before", b"v")
         with monkeypatch.context() as broken:
             broken.setattr(target, name, substitute)
@@ -86,21 +86,21 @@ async def test_a_bug_fails_one_call_and_is_logged(place, monkeypatch, caplog):
 
 
 async def test_a_stream_that_cannot_be_opened_is_ended(caplog: pytest.LogCaptureFixture) -> None:
-    async with worker() as door, door.channel() as channel:
+    async with worker() as api, api.channel() as channel:
         method = "/grpc.health.v1.Health/Watch"
-        door.calls.streams[method] = StreamRoute(breaks)
+        api.calls.streams[method] = StreamRoute(breaks)
         assert await failure(streamed(channel, method, rpc_pb2.SnapshotRequest())) == (FAULT.code, FAULT.text)
         await put(channel, b"after", b"v")
     assert len(told(caplog)) == 1
 
 
-def asked(door: Worker, done: Callable[[EtcdError | None, bytes], None]) -> None:
+def asked(api: Worker, done: Callable[[EtcdError | None, bytes], None]) -> None:
     request = rpc_pb2.RangeRequest(key=b"k").SerializeToString()
-    door.ring.add(door.ring.local, Op.RANGE, request, done)
+    api.ring.add(api.ring.local, Op.RANGE, request, done)
 
 
 async def test_a_failing_callback_does_not_affect_other_answers(caplog: pytest.LogCaptureFixture) -> None:
-    async with worker() as door:
+    async with worker() as api:
         outcomes: list[tuple[int, str]] = []
 
         def fails(error: EtcdError | None, _response: bytes) -> None:
@@ -108,27 +108,27 @@ async def test_a_failing_callback_does_not_affect_other_answers(caplog: pytest.L
             if not error:
                 raise RuntimeError(DETAIL)
 
-        asked(door, lambda error, _: outcomes.append(error))
-        asked(door, fails)
-        asked(door, lambda error, _: outcomes.append(error))
+        asked(api, lambda error, _: outcomes.append(error))
+        asked(api, fails)
+        asked(api, lambda error, _: outcomes.append(error))
         await until(lambda: len(outcomes) == 4)
         assert outcomes == [None, None, FAULT, None]
-        assert door.fake.chunks == [3]
-        assert door.ring.waiting == 0
+        assert api.fake.chunks == [3]
+        assert api.ring.waiting == 0
     assert len(told(caplog)) == 1
 
 
 async def test_a_callback_that_also_fails_at_the_error_is_not_called_again(caplog: pytest.LogCaptureFixture) -> None:
-    async with worker() as door, door.channel() as channel:
-        asked(door, breaks)
-        await until(lambda: door.ring.waiting == 0)
+    async with worker() as api, api.channel() as channel:
+        asked(api, breaks)
+        await until(lambda: api.ring.waiting == 0)
         await put(channel, b"after", b"v")
     assert len(told(caplog)) == 1
 
 
 async def test_a_message_that_cannot_be_processed_ends_the_process() -> None:
-    async with worker() as door:
-        door.ring.on_message(Part.STORAGE, Kind.AUTH, breaks)
-        door.fake.say_auth(True, 5)
+    async with worker() as api:
+        api.ring.on_message(Part.STORAGE, Kind.AUTH, breaks)
+        api.fake.say_auth(True, 5)
         with pytest.raises(RuntimeError, match=DETAIL):
-            await door.ring.fail()
+            await api.ring.fail()

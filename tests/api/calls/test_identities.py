@@ -20,56 +20,56 @@ GOOD = (("token", "abc.7"),)
 BEARER = (("authorization", "Bearer abc.7"),)
 
 
-def asked(door: Worker) -> int:
-    return sum(op == Op.TOKEN for _, op in door.fake.seen)
+def asked(api: Worker) -> int:
+    return sum(op == Op.TOKEN for _, op in api.fake.seen)
 
 
-async def guarded(door: Worker, callers: Callers | None = None) -> None:
+async def guarded(api: Worker, callers: Callers | None = None) -> None:
     """Enable auth with a token of alice, and wait until the worker's callers, or the given ones, know it."""
-    door.fake.tokens["abc.7"] = "alice"
-    door.fake.say_auth(True, 5)
-    await until(lambda: (callers or door.calls.callers).state.enabled)
+    api.fake.tokens["abc.7"] = "alice"
+    api.fake.say_auth(True, 5)
+    await until(lambda: (callers or api.calls.callers).state.enabled)
 
 
 async def test_a_token_is_resolved_once_and_its_identity_precedes_every_command() -> None:
-    async with worker() as door, door.channel() as channel:
-        await guarded(door)
+    async with worker() as api, api.channel() as channel:
+        await guarded(api)
         for metadata in (GOOD, BEARER, GOOD):
             await put(channel, b"k", b"v", metadata=metadata)
         await get(channel, b"k", metadata=GOOD)
         identity = Caller("alice", 5).pack()
-        assert [b"", *[identity] * 4] == door.fake.identities
-        assert asked(door) == 1
+        assert [b"", *[identity] * 4] == api.fake.identities
+        assert asked(api) == 1
 
 
 async def test_concurrent_calls_with_an_unknown_token_resolve_it_once() -> None:
-    async with worker() as door, door.channel() as channel:
-        await guarded(door)
+    async with worker() as api, api.channel() as channel:
+        await guarded(api)
         await asyncio.gather(*(put(channel, b"k%d" % i, b"v", metadata=GOOD) for i in range(20)))
-        assert asked(door) == 1
+        assert asked(api) == 1
 
 
 async def test_a_bad_token_fails_the_call_and_nothing_is_ordered() -> None:
-    async with worker() as door, door.channel() as channel:
-        await guarded(door)
+    async with worker() as api, api.channel() as channel:
+        await guarded(api)
         for token in ("nonsense", "xyz.9", ""):
             refused = await failure(put(channel, b"k", b"v", metadata=(("token", token),)))
             assert refused == INVALID
-        assert not any(op == Op.PUT for _, op in door.fake.seen)
+        assert not any(op == Op.PUT for _, op in api.fake.seen)
 
 
 async def test_a_token_newer_than_this_member_is_resolved_after_pending_entries() -> None:
-    async with worker() as door, door.channel() as channel:
-        await guarded(door)
-        door.fake.new_tokens["new.9"] = "bob"
+    async with worker() as api, api.channel() as channel:
+        await guarded(api)
+        api.fake.new_tokens["new.9"] = "bob"
         await put(channel, b"k", b"v", metadata=(("token", "new.9"),))
-        assert [(Kind.LOCAL, Op.TOKEN), (Kind.READ, Op.TOKEN)] == door.fake.seen[:2]
-        assert Caller("bob", 5).pack() == door.fake.identities[-1]
+        assert [(Kind.LOCAL, Op.TOKEN), (Kind.READ, Op.TOKEN)] == api.fake.seen[:2]
+        assert Caller("bob", 5).pack() == api.fake.identities[-1]
 
 
 async def test_of_several_tokens_the_first_counts() -> None:
-    async with worker() as door, door.channel() as channel:
-        await guarded(door)
+    async with worker() as api, api.channel() as channel:
+        await guarded(api)
         bad = ("token", "bad.1")
         await put(channel, b"k", b"v", metadata=(*GOOD, bad))
         assert await failure(put(channel, b"k", b"v", metadata=(bad, *GOOD))) == (
@@ -79,31 +79,31 @@ async def test_of_several_tokens_the_first_counts() -> None:
 
 
 async def test_a_change_of_users_clears_the_cache_of_identities() -> None:
-    async with worker() as door, door.channel() as channel:
-        await guarded(door)
+    async with worker() as api, api.channel() as channel:
+        await guarded(api)
         await put(channel, b"k", b"v", metadata=GOOD)
-        del door.fake.tokens["abc.7"]
-        door.fake.say_auth(True, 6)
-        await until(lambda: door.calls.callers.state.revision == 6)
+        del api.fake.tokens["abc.7"]
+        api.fake.say_auth(True, 6)
+        await until(lambda: api.calls.callers.state.revision == 6)
         assert await failure(put(channel, b"k", b"v", metadata=GOOD)) == INVALID
 
 
 async def test_a_restart_of_storage_clears_the_cache_of_identities() -> None:
-    async with worker() as door, door.channel() as channel:
-        await guarded(door)
+    async with worker() as api, api.channel() as channel:
+        await guarded(api)
         await put(channel, b"k", b"v", metadata=GOOD)
-        epoch = door.calls.callers.epoch
-        door.fake.stop_storage()
-        door.fake.start_storage()
-        await until(lambda: door.calls.callers.epoch > epoch)
+        epoch = api.calls.callers.epoch
+        api.fake.stop_storage()
+        api.fake.start_storage()
+        await until(lambda: api.calls.callers.epoch > epoch)
         await put(channel, b"k", b"v", metadata=GOOD)
-        assert asked(door) == 2
+        assert asked(api) == 2
 
 
 async def test_tokens_are_ignored_while_auth_is_off() -> None:
-    async with worker() as door, door.channel() as channel:
+    async with worker() as api, api.channel() as channel:
         await put(channel, b"k", b"v", metadata=(("token", "nonsense"),))
-        assert [UNCHECKED] == door.fake.identities
+        assert [UNCHECKED] == api.fake.identities
 
 
 async def identify(callers: Callers, context: Context) -> errors.EtcdError | None:
@@ -115,10 +115,10 @@ async def identify(callers: Callers, context: Context) -> errors.EtcdError | Non
 class Timers:
     """Replaces the ring's timers. A test decides when they fire, so the speed of the machine does not matter."""
 
-    def __init__(self, door: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
+    def __init__(self, api: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
         self.due: list[tuple[float, Callable[[], None]]] = []
-        self._now = door.ring.now
-        monkeypatch.setattr(door.ring, "at", self._at)
+        self._now = api.ring.now
+        monkeypatch.setattr(api.ring, "at", self._at)
 
     def _at(self, when: float, callback: Callable[..., None], *values: object) -> Callable[[], None]:
         one = (when - self._now(), partial(callback, *values))
@@ -134,32 +134,32 @@ class Timers:
 
 
 async def test_a_token_in_use_is_refreshed_and_one_at_rest_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with worker() as door:
-        callers = Callers(door.ring, token_ttl_s=80.0)
-        await guarded(door, callers)
-        timers = Timers(door, monkeypatch)
+    async with worker() as api:
+        callers = Callers(api.ring, token_ttl_s=80.0)
+        await guarded(api, callers)
+        timers = Timers(api, monkeypatch)
         context = Context({"token": "abc.7"})
         assert await identify(callers, context) is None
         assert 0 < timers.end() <= 10.0, "an eighth"
-        await until(lambda: asked(door) == 2)
+        await until(lambda: asked(api) == 2)
         assert callers.recognize(Context({"token": "abc.7"})), "it is known and now in use again"
         timers.end()
-        await until(lambda: asked(door) == 3)
+        await until(lambda: asked(api) == 3)
         timers.end()
         assert not timers.due
         assert not callers.recognize(context)
         assert await identify(callers, context) is None
-        assert asked(door) == 4
+        assert asked(api) == 4
 
 
 async def test_a_cached_token_is_rejected_soon_after_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with worker() as door:
-        callers = Callers(door.ring, token_ttl_s=80.0)
-        await guarded(door, callers)
-        timers = Timers(door, monkeypatch)
+    async with worker() as api:
+        callers = Callers(api.ring, token_ttl_s=80.0)
+        await guarded(api, callers)
+        timers = Timers(api, monkeypatch)
         context = Context({"token": "abc.7"})
         await identify(callers, context)
-        del door.fake.tokens["abc.7"]
+        del api.fake.tokens["abc.7"]
         known = callers.epoch
         timers.end()
         await until(lambda: callers.epoch == known + 2)  # the elapsed time, and the refusal
@@ -180,30 +180,30 @@ class Verifier:
 
 
 async def test_a_jwt_is_verified_here_once_and_keeps_the_revision_of_its_login() -> None:
-    async with worker() as door:
+    async with worker() as api:
         verifier = Verifier()
-        callers = Callers(door.ring, verifier)
-        await guarded(door, callers)
+        callers = Callers(api.ring, verifier)
+        await guarded(api, callers)
         for context in (Context({"token": "jwt"}), Context({"authorization": "Bearer jwt"})):
             assert await identify(callers, context) is None
             assert context.identity == Caller("alice", 3).pack()
-        assert (1, 0) == (verifier.asked, asked(door))
+        assert (1, 0) == (verifier.asked, asked(api))
         assert (await identify(callers, Context({"token": "x"}))).code == errors.Code.UNAUTHENTICATED
 
 
 async def test_a_certificate_names_a_caller_without_a_token() -> None:
-    async with worker() as door:
-        await guarded(door)
+    async with worker() as api:
+        await guarded(api)
         context = Context({}, common_name="carol")
-        assert await identify(door.calls.callers, context) is None
+        assert await identify(api.calls.callers, context) is None
         assert context.identity == Caller("carol", 5).pack()
 
 
 async def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
-    async with worker() as door:
-        await guarded(door)
+    async with worker() as api:
+        await guarded(api)
         context = Context({"grpcgateway-accept": "*/*"}, common_name="root")
-        assert await identify(door.calls.callers, context) is None
+        assert await identify(api.calls.callers, context) is None
         assert context.identity == b""
 
 
@@ -211,17 +211,17 @@ async def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
 @pytest.mark.parametrize("token", ["", "nonsense", "ended.3", "x" * 20_000, "\udcff"])
 @pytest.mark.parametrize("signed", [False, True], ids=["simple tokens", "JWT"])
 async def test_a_certificate_does_not_replace_an_invalid_token(name: str, token: str, signed: bool) -> None:
-    async with worker() as door:
-        callers = Callers(door.ring, Verifier() if signed else None)
-        await guarded(door, callers)
+    async with worker() as api:
+        callers = Callers(api.ring, Verifier() if signed else None)
+        await guarded(api, callers)
         for _ in range(2):
             answer = await identify(callers, Context({name: token}, common_name="root"))
             assert answer == errors.INVALID_AUTH_TOKEN
 
 
 async def test_a_valid_token_wins_over_a_certificate() -> None:
-    async with worker() as door:
-        await guarded(door)
+    async with worker() as api:
+        await guarded(api)
         context = Context({"token": "abc.7"}, common_name="carol")
-        await identify(door.calls.callers, context)
+        await identify(api.calls.callers, context)
         assert context.identity == Caller("alice", 5).pack()

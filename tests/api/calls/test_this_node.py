@@ -16,30 +16,30 @@ from quorate.wire.errors import CallFailed
 from tests.api.worker import Worker, worker
 
 
-def node(door: Worker) -> ThisNode:
-    return ThisNode(door.ring, door.calls, OtherWorkers(door.ring, 0, 1, str))
+def node(api: Worker) -> ThisNode:
+    return ThisNode(api.ring, api.calls, OtherWorkers(api.ring, 0, 1, str))
 
 
 async def test_status_is_both_shares() -> None:
-    async with worker() as door:
-        status = await node(door).status()
+    async with worker() as api:
+        status = await node(api).status()
         assert (LEADER.leader_id, 4096) == (status.leader, status.dbSize)
 
 
 async def test_a_read_is_answered_and_its_error_raised() -> None:
-    async with worker() as door:
-        member = node(door)
+    async with worker() as api:
+        member = node(api)
         for serializable in (True, False):
             await member.read(serializable)
-        door.fake.read_error = errors.CORRUPT
+        api.fake.read_error = errors.CORRUPT
         with pytest.raises(CallFailed, match="corrupt cluster"):
             await member.read(serializable=True)
 
 
 async def test_no_question_waits_for_a_consensus_that_hangs() -> None:
-    async with worker() as door:
-        member = node(door)
-        door.calls.note_hung(("consensus",))
+    async with worker() as api:
+        member = node(api)
+        api.calls.note_hung(("consensus",))
         assert await member.cluster_version() is None
         for question in (member.members, member.figures):
             with pytest.raises(CallFailed, match="the consensus process"):
@@ -47,34 +47,34 @@ async def test_no_question_waits_for_a_consensus_that_hangs() -> None:
 
 
 async def test_the_cluster_version_is_consensus_and_may_be_undecided() -> None:
-    async with worker() as door:
-        assert await node(door).cluster_version() == "3.6.0"
-        door.fake.version = ""
-        assert await node(door).cluster_version() is None
+    async with worker() as api:
+        assert await node(api).cluster_version() == "3.6.0"
+        api.fake.version = ""
+        assert await node(api).cluster_version() is None
 
 
 async def test_metrics_come_from_the_processes_that_answer() -> None:
-    async with worker() as door:
-        member = node(door)
+    async with worker() as api:
+        member = node(api)
         asking = asyncio.ensure_future(member.statistics())
         (text,) = await asking
         assert "etcd_server_has_leader 1" in text
 
 
 async def test_the_raft_state_is_the_last_announced_role() -> None:
-    async with worker() as door:
-        member = node(door)
+    async with worker() as api:
+        member = node(api)
         assert member.raft_state()["raftState"] == "StateLeader"
-        door.fake.say_role(replace(LEADER, is_leader=False, leader_id=7))
-        await until(lambda: not door.ring.role or not door.ring.role.is_leader)
+        api.fake.say_role(replace(LEADER, is_leader=False, leader_id=7))
+        await until(lambda: not api.ring.role or not api.ring.role.is_leader)
         assert ("StateFollower", "7") == (member.raft_state()["raftState"], member.raft_state()["lead"])
 
 
 @pytest.mark.parametrize("indexes", [(7, 9), (9, 7)])
 async def test_the_applied_index_is_the_newer_one_whichever_answer_comes_last(indexes: tuple[int, int]) -> None:
     """The backup relies on it: after a linearizable read, the index covers every earlier write."""
-    async with worker() as door:
+    async with worker() as api:
         shares = [StatusResponse(raftAppliedIndex=index).SerializeToString() for index in indexes]
-        merged = MaintenanceService(door.ring, "3.7.0", Callers(door.ring))._composed(shares)
+        merged = MaintenanceService(api.ring, "3.7.0", Callers(api.ring))._composed(shares)
         status = StatusResponse.FromString(merged)
         assert 9 == status.raftAppliedIndex == status.raftIndex

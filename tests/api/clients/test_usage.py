@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from quorate.api.clients.prefixes import PREFIX_BYTES_MAX, key_in, prefix_of
-from quorate.api.clients.usage import CLIENTS_MAX, OTHERS, PERIOD_S, PREFIXES_MAX, ClientIdentity, Usage, Usages
+from quorate.api.clients.usage import CLIENTS_MAX, OTHERS, PERIOD_S, PREFIXES_MAX, ClientIdentity, ClientUsage, Usages
 from quorate.proto import rpc_pb2 as rpc
 
 ALICE = ClientIdentity("10.0.0.1", "alice", "grpc")
@@ -30,7 +30,7 @@ def test_clients_beyond_the_bound_are_summed_up():
 
 
 def test_a_frequent_prefix_is_found_among_countless_others():
-    usage, dice = Usage(), Random(1)
+    usage, dice = ClientUsage(), Random(1)
     for number in range(5000):
         usage.count_prefix(b"hot/" if dice.random() < 0.3 else b"%d/" % number, 1)
     assert (b"hot/", PREFIXES_MAX) == (max(usage.prefixes, key=usage.prefixes.get), len(usage.prefixes))

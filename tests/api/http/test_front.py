@@ -40,9 +40,9 @@ def test_every_origin_may_read_answers_by_default() -> None:
 
 
 def test_only_a_configured_origin_may_read() -> None:
-    door = front(cors=["https://a.example"])
-    allowed = post(door, "/v3/kv/put", headers={"Origin": "https://a.example"})
-    refused = post(door, "/v3/kv/put", headers={"Origin": "https://b.example"})
+    api = front(cors=["https://a.example"])
+    allowed = post(api, "/v3/kv/put", headers={"Origin": "https://a.example"})
+    refused = post(api, "/v3/kv/put", headers={"Origin": "https://b.example"})
     assert allowed.headers["access-control-allow-origin"] == "https://a.example"
     assert "access-control-allow-origin" not in refused.headers
 
@@ -56,14 +56,14 @@ def test_options_is_answered_empty_for_every_path() -> None:
 
 @pytest.mark.parametrize("base_url", ["http://a.example:2379", "http://a.example", "http://[::1]:2379"])
 def test_a_whitelisted_host_is_served(base_url: str) -> None:
-    door = front(host_whitelist=["a.example", "::1"])
-    assert request(door, "GET", "/x", base_url).text == "page /x"
+    api = front(host_whitelist=["a.example", "::1"])
+    assert request(api, "GET", "/x", base_url).text == "page /x"
 
 
 def test_another_host_is_misdirected_on_plain_http_only() -> None:
-    door = front(host_whitelist=["a.example"])
-    assert request(door, "GET", "/x", "http://b.example").status_code == 421
-    assert request(door, "GET", "/x", "https://b.example").status_code == 200
+    api = front(host_whitelist=["a.example"])
+    assert request(api, "GET", "/x", "http://b.example").status_code == 421
+    assert request(api, "GET", "/x", "https://b.example").status_code == 200
 
 
 @pytest.mark.parametrize(
@@ -128,11 +128,11 @@ def test_the_gateway_does_not_use_the_identity_of_a_certificate(name: str, auth:
 
 
 def test_a_metrics_listener_serves_only_metrics_and_health() -> None:
-    door = MetricsFront(pages)
+    api = MetricsFront(pages)
     for path, status in (("/metrics", 200), ("/health", 200), ("/livez", 200), ("/readyz/x", 200)):
-        assert request(door, "GET", path).status_code == status
+        assert request(api, "GET", path).status_code == status
     for path in ("/v3/kv/put", "/version", "/docs"):
-        assert request(door, "GET", path).status_code == 404
+        assert request(api, "GET", path).status_code == 404
 
 
 @pytest.mark.parametrize("make", [front, lambda: MetricsFront(pages)])
@@ -143,7 +143,7 @@ def test_head_is_answered_as_get(make) -> None:
         asked.append(scope["method"])
         await pages(scope, receive, send)
 
-    door = make()
-    door._pages = noting
-    assert request(door, "HEAD", "/health").status_code == 200
+    api = make()
+    api._pages = noting
+    assert request(api, "HEAD", "/health").status_code == 200
     assert asked == ["GET"]

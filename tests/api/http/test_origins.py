@@ -53,9 +53,9 @@ def test_programs_pass(method: str) -> None:
     ],
 )
 def test_a_page_of_this_member_reads_and_writes(url: str) -> None:
-    door = front(names=("own.example",))
+    api = front(names=("own.example",))
     for method in ("GET", "PUT"):
-        assert request(door, method, KEY, url, headers={**BROWSER, "Origin": url}).status_code == 200
+        assert request(api, method, KEY, url, headers={**BROWSER, "Origin": url}).status_code == 200
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
@@ -67,9 +67,9 @@ def test_browsers_cannot_use_a_foreign_name_for_this_member(method: str) -> None
 
 
 def test_an_origin_that_cors_names_reads_and_writes() -> None:
-    door = front("http://ours.example")
+    api = front("http://ours.example")
     for method in ("GET", "PUT", "OPTIONS"):
-        answer = request(door, method, KEY, headers={"Origin": "http://ours.example"})
+        answer = request(api, method, KEY, headers={"Origin": "http://ours.example"})
         assert answer.status_code == 200
         assert answer.headers["access-control-allow-origin"] == "http://ours.example"
         assert "PATCH" in answer.headers["access-control-allow-methods"]

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.api.calls.counters import Tally, Traffic
 from quorate.api.calls.node_view import MetricsReport
-from quorate.api.http.gateway.json_codec import Decoder
+from quorate.api.http.gateway.json_codec import MessageParser
 from quorate.api.http.gateway.routes import ROUTES
 from quorate.api.http.openapi.examples import REQUESTS, RESPONSES
 from quorate.api.metrics import page
@@ -189,10 +189,10 @@ def test_examples_match_their_schemas(path: str) -> None:
     if route.request.fields:
         known = set(route.request.fields_by_name)
         assert set(REQUESTS[path]) <= known, "an unknown field would be ignored"
-        Decoder(route.request).message(json.dumps(REQUESTS[path]).encode())
+        MessageParser(route.request).message(json.dumps(REQUESTS[path]).encode())
     if path in RESPONSES:
         assert set(RESPONSES[path]) <= set(route.response.fields_by_name)
-        Decoder(route.response).message(json.dumps(RESPONSES[path]).encode())
+        MessageParser(route.response).message(json.dumps(RESPONSES[path]).encode())
 
 
 def test_the_docs_page_needs_no_other_host(pages: Pages) -> None:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 from google.protobuf.wrappers_pb2 import StringValue
 
-from quorate.api.calls.lanes import Waiting
+from quorate.api.calls.lanes import OpenChunk
 from quorate.api.metrics.activity import INTERVAL_S, INTERVALS, Sample, Sampler, recent
 from quorate.wire.messages import Kind
 
@@ -27,7 +27,7 @@ class Worker:
         done(None, StringValue(value=json.dumps(self.syncs)).SerializeToString())
 
     def finish(self, kind: Kind, requests: int, waited_s: float) -> None:
-        chunk = Waiting(kind, 1, 100.0 - waited_s)
+        chunk = OpenChunk(kind, 1, 100.0 - waited_s)
         chunk.callbacks = [None] * requests
         self.ring.on_finished(chunk)
 

@@ -29,18 +29,18 @@ POST_RANGE = floods.call_head(b"/etcdserverpb.KV/Range")
 
 
 @contextlib.asynccontextmanager
-async def raw(door: Worker) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
+async def raw(api: Worker) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
     """Open a socket for arbitrary octets."""
-    reader, writer = await asyncio.open_connection(*door.host_and_port)
+    reader, writer = await asyncio.open_connection(*api.host_and_port)
     try:
         yield reader, writer
     finally:
         writer.close()
 
 
-async def serves_others(door: Worker) -> None:
+async def serves_others(api: Worker) -> None:
     """Check that a well-behaved client is served."""
-    async with door.channel() as channel:
+    async with api.channel() as channel:
         await put(channel, b"others", b"go on")
         assert (await get(channel, b"others")).kvs[0].value == b"go on"
 
@@ -48,22 +48,22 @@ async def serves_others(door: Worker) -> None:
 async def test_an_endless_head_is_cut_off_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http1, "HEAD_TIMEOUT_S", 0.2)
 
-    async with worker() as door, contextlib.AsyncExitStack() as opened:
+    async with worker() as api, contextlib.AsyncExitStack() as opened:
         readers = []
         for _ in range(200):
-            reader, writer = await opened.enter_async_context(raw(door))
+            reader, writer = await opened.enter_async_context(raw(api))
             writer.write(b"GET /health HTTP/1.1\r\nHost: here\r\nX-")
             readers.append(reader)
-        await serves_others(door)
+        await serves_others(api)
         for reader in readers:
             with contextlib.suppress(ConnectionResetError):
                 assert await reader.read() == b""
-        assert not door.listener.http.connections
+        assert not api.listener.http.connections
 
 
 @pytest.mark.parametrize("head", [b"X-Long: ", b"GET /", b"X-Many: a\r\n"])
 async def test_a_head_beyond_the_limit_is_rejected(head: bytes) -> None:
-    async with worker() as door, raw(door) as (reader, writer):
+    async with worker() as api, raw(api) as (reader, writer):
         if not head.startswith(b"GET"):
             writer.write(b"GET /health HTTP/1.1\r\n")
         writer.write(head)
@@ -73,12 +73,12 @@ async def test_a_head_beyond_the_limit_is_rejected(head: bytes) -> None:
                 writer.write(filler)
                 await writer.drain()
             assert b" 431 " in await reader.readline()
-        await until(lambda: not door.listener.http.connections)
-        await serves_others(door)
+        await until(lambda: not api.listener.http.connections)
+        await serves_others(api)
 
 
 async def test_a_usual_head_in_pieces_is_served() -> None:
-    async with worker() as door, raw(door) as (reader, writer):
+    async with worker() as api, raw(api) as (reader, writer):
         for _ in range(3):
             for piece in (b"GET / HT", b"TP/1.1\r\nHo", b"st: here\r\n", b"\r\n"):
                 writer.write(piece)
@@ -100,19 +100,19 @@ async def test_a_body_that_trickles_in_is_aborted(monkeypatch: pytest.MonkeyPatc
 async def test_connections_over_the_limit_are_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listener, "CONNECTIONS_MAX", 20)
 
-    async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
+    async with worker() as api, api.channel() as channel, contextlib.AsyncExitStack() as opened:
         await put(channel, b"k", b"v")
         for _ in range(50):
-            await opened.enter_async_context(raw(door))
-        await until(lambda: len(door.listener.undecided) == 19)
+            await opened.enter_async_context(raw(api))
+        await until(lambda: len(api.listener.undecided) == 19)
         assert (await get(channel, b"k")).kvs
-        assert door.listener.connections == 20
+        assert api.listener.connections == 20
 
 
 async def test_streams_over_the_limit_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_connection, "STREAMS_MAX", 10)
 
-    async with worker() as door, door.channel() as channel:
+    async with worker() as api, api.channel() as channel:
         method = channel.stream_stream("/grpc.health.v1.Health/Watch")
         kept = [method(iter([b""])) for _ in range(10)]
         for call in kept:
@@ -124,15 +124,15 @@ async def test_streams_over_the_limit_are_refused(monkeypatch: pytest.MonkeyPatc
             "Internal error from Core",
         )  # grpcio's own
         kept.pop().cancel()
-        await until(lambda: door.listener.grpc.streams == 9)
+        await until(lambda: api.listener.grpc.streams == 9)
         assert await method(iter([b""])).read() == b"\x08\x01"
-        await serves_others(door)
-    await until(lambda: door.listener.grpc.streams == 0)
+        await serves_others(api)
+    await until(lambda: api.listener.grpc.streams == 0)
 
 
 @pytest.mark.parametrize("name", floods.NAMES)
 async def test_a_flood_ends_its_own_connection_and_no_other(name: str) -> None:
-    async with worker() as door, door.channel() as channel, raw(door) as (reader, writer):
+    async with worker() as api, api.channel() as channel, raw(api) as (reader, writer):
         await put(channel, b"before", b"v")
         with contextlib.suppress(ConnectionError):
             for octets in floods.flood(name):
@@ -141,30 +141,30 @@ async def test_a_flood_ends_its_own_connection_and_no_other(name: str) -> None:
         with contextlib.suppress(ConnectionError):
             while await reader.read(65_536):
                 pass
-        await until(lambda: len(door.listener.grpc.connections) == 1)
+        await until(lambda: len(api.listener.grpc.connections) == 1)
         assert (await get(channel, b"before")).kvs
 
 
 async def test_connections_that_use_too_much_memory_are_closed(monkeypatch, caplog):
     begun = frames.PREFACE + frames.settings({}) + frames.frame(frames.HEADERS, 4, 1, POST_PUT)
-    async with worker() as door, door.channel() as channel, contextlib.AsyncExitStack() as opened:
+    async with worker() as api, api.channel() as channel, contextlib.AsyncExitStack() as opened:
         await put(channel, b"before", b"v")
         readers = []
         more = frames.frame(frames.DATA, 0, 1, b"x" * 16_000) * 8
         for number in range(10):
-            reader, writer = await opened.enter_async_context(raw(door))
+            reader, writer = await opened.enter_async_context(raw(api))
             part = b"\0\0\x10\0\0" + b"x" * (15_000 if number else 16_000)
             writer.write(begun + frames.frame(frames.DATA, 0, 1, part) + more)
             readers.append(reader)
-        await until(lambda: len(door.listener.grpc.connections) == 11)
-        await until(lambda: sum(one.held_bytes > 140_000 for one in door.listener.grpc.connections) == 10)
+        await until(lambda: len(api.listener.grpc.connections) == 11)
+        await until(lambda: sum(one.held_bytes > 140_000 for one in api.listener.grpc.connections) == 10)
         monkeypatch.setattr(grpc_connection, "HELD_BYTES_MAX", 1_000_000)
-        door.listener.grpc.tick(asyncio.get_running_loop().time())
-        await until(lambda: sum(one.held_bytes for one in door.listener.grpc.connections) <= 1_000_000)
+        api.listener.grpc.tick(asyncio.get_running_loop().time())
+        await until(lambda: sum(one.held_bytes for one in api.listener.grpc.connections) <= 1_000_000)
         with contextlib.suppress(ConnectionResetError):
             while await readers[0].read(65_536):
                 pass
-        assert len(door.listener.grpc.connections) > 5
+        assert len(api.listener.grpc.connections) > 5
         assert (await get(channel, b"before")).kvs
     assert "closing the connection that holds most memory" in caplog.text
 
@@ -174,18 +174,18 @@ async def test_a_client_that_sends_requests_without_reading_is_disconnected(monk
     monkeypatch.setattr(grpc_connection, "CALLS_BYTES_MAX", 1_000_000)
     key = rpc_pb2.RangeRequest(key=b"k").SerializeToString()
 
-    async with worker() as door, door.channel() as channel, raw(door) as (reader, writer):
+    async with worker() as api, api.channel() as channel, raw(api) as (reader, writer):
         await put(channel, b"k", b"v" * 70_000)
         writer.write(frames.PREFACE + frames.settings({}))
         with contextlib.suppress(ConnectionError):
             for number in range(10_000):
                 if number == 5:
-                    await until(lambda: any(one.queued_bytes > 100_000 for one in door.listener.grpc.connections))
+                    await until(lambda: any(one.queued_bytes > 100_000 for one in api.listener.grpc.connections))
                 writer.write(floods.call(2 * number + 1, POST_RANGE, key))
                 await writer.drain()
             while await reader.read(65_536):
                 pass
-        await until(lambda: len(door.listener.grpc.connections) == 1)
+        await until(lambda: len(api.listener.grpc.connections) == 1)
         assert (await get(channel, b"k")).kvs
 
 
@@ -260,7 +260,7 @@ def nested(depth: int) -> rpc_pb2.TxnRequest:
 
 
 async def test_the_depth_of_nested_transactions_is_limited() -> None:
-    async with worker() as door, door.channel() as channel:
+    async with worker() as api, api.channel() as channel:
         for body in (floods.nested_txn(200), floods.nested_txn(50_000)):
             code, _ = await failure(unary(channel, "/etcdserverpb.KV/Txn", body))
             assert code in (errors.Code.INTERNAL, errors.Code.INVALID_ARGUMENT, errors.Code.UNKNOWN)
@@ -269,7 +269,7 @@ async def test_the_depth_of_nested_transactions_is_limited() -> None:
         )
         refused = await failure(unary(channel, "/etcdserverpb.KV/Txn", wide))
         assert refused[1] == errors.TOO_MANY_OPS.text
-        await serves_others(door)
+        await serves_others(api)
 
 
 @pytest.mark.parametrize(
@@ -291,15 +291,15 @@ def test_hostile_json_is_a_bad_request(body: bytes) -> None:
 async def test_calls_that_wait_for_their_token_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(callers, "WAITING_MAX", 10)
 
-    async with worker() as door, door.channel() as channel, door.channel() as other:
-        door.fake.say_auth(True, 5)
-        await until(lambda: door.calls.callers.state.enabled)
-        door.fake.holds = True
+    async with worker() as api, api.channel() as channel, api.channel() as other:
+        api.fake.say_auth(True, 5)
+        await until(lambda: api.calls.callers.state.enabled)
+        api.fake.holds = True
         waiting = [asyncio.ensure_future(put(channel, b"k", b"v", metadata=(("token", "a.1"),))) for _ in range(10)]
-        await until(lambda: door.fake.held == 1)
+        await until(lambda: api.fake.held == 1)
         refused = await failure(put(channel, b"k", b"v", metadata=(("token", "b.1"),)))
         assert refused[1] == errors.TOO_MANY_REQUESTS.text
-        door.fake.release()
+        api.fake.release()
         for call in waiting:
             assert (await failure(call))[0] == grpc.StatusCode.UNAUTHENTICATED.value[0]
         await put(other, b"k", b"v")

@@ -47,8 +47,8 @@ def test_the_second_answer_counts_only_if_the_lease_has_keys(answers, expected, 
 
 @pytest.mark.parametrize("before", [0, COMMANDS_MAX - 2, COMMANDS_MAX - 1])
 async def test_both_commands_are_in_one_chunk(before: int) -> None:
-    async with worker() as door:
-        ring = door.ring
+    async with worker() as api:
+        ring = api.ring
         for _ in range(before):
             ring.add(ring.writes, Op.PUT, b"", lambda *_: None)
         lease_commands.order(ring, Op.LEASE_KEEP_ALIVE, b"", lambda *_: None, None, ALICE)

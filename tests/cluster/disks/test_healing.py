@@ -13,7 +13,7 @@ import pytest
 from harness.deadlines import wait_until
 from harness.nodes.calls import ask
 from harness.nodes.servers import Cluster, Node
-from quorate.consensus.recovery.replacement import Claim, NotGranted, claim_sender
+from quorate.consensus.recovery.replacement import NotGranted, ReplacementClaim, claim_sender
 from quorate.proto import rpc_pb2
 from tests.cluster.catching_up import VALUE, forgetful_cluster, same_everywhere, write_much
 from tests.cluster.disks.disks import scribble
@@ -79,13 +79,13 @@ def test_a_member_that_missed_the_answer_with_its_new_id_votes_again(whole: Clus
     cluster_id = ask(leader, "Cluster/MemberList", rpc_pb2.MemberListRequest()).header.cluster_id
     victim.stop()
     damaged_log(victim)
-    claim = Claim(cluster_id, lost_id, (victim.peer_url,))
+    claim = ReplacementClaim(cluster_id, lost_id, (victim.peer_url,))
     wait_until(lambda: is_granted(leader, claim), "the leader gives it a new id", HEALS_WITHIN_S)
     victim.start()
     heals(whole, victim)
 
 
-def is_granted(leader: Node, claim: Claim) -> bool:
+def is_granted(leader: Node, claim: ReplacementClaim) -> bool:
     try:
         return claim_sender(ssl.create_default_context)(leader.peer_url, claim).votes
     except NotGranted:  # it still considers the member active
@@ -94,7 +94,7 @@ def is_granted(leader: Node, claim: Claim) -> bool:
 
 def test_a_follower_names_the_leader_to_a_healing_member(whole: Cluster) -> None:
     leader, follower, victim = whole.leader_first()
-    claim = Claim(0, victim.status()["member_id"], (victim.peer_url,))
+    claim = ReplacementClaim(0, victim.status()["member_id"], (victim.peer_url,))
     with pytest.raises(NotGranted) as refused:
         claim_sender(ssl.create_default_context)(follower.peer_url, claim)
     assert refused.value.leader_urls == (leader.peer_url,)

@@ -25,7 +25,7 @@ def test_a_member_whose_value_was_changed_on_disk_is_found_and_named() -> None:
         with closing(sqlite3.connect(victim.data_dir / "member" / "snap" / "db")) as database, database:
             record, previous, blob = database.execute("SELECT id, prev, kv FROM history WHERE key = x'6b'").fetchone()
             changed = blob.replace(b"value", b"walue")  # with a valid checksum: the fault of a program, not of the disk
-            seal = schema.seal_of(record, previous, changed)
+            seal = schema.history_crc(record, previous, changed)
             database.execute("UPDATE history SET kv = ?, crc = ? WHERE id = ?", (changed, seal, record))
         victim.start()
         alarm = rpc_pb2.AlarmMember(memberID=victim_id, alarm=rpc_pb2.CORRUPT)

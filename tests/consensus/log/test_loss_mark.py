@@ -12,7 +12,7 @@ from quorate.consensus.log.wal_format import DamagedLog
 from quorate.consensus.members.membership import Member
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState, Heartbeat
 from quorate.consensus.recovery.lost_log import Hooks
-from quorate.consensus.recovery.replacement import Claim, Grant
+from quorate.consensus.recovery.replacement import Grant, ReplacementClaim
 from quorate.consensus.start import bootstrap
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
@@ -49,9 +49,9 @@ def test_a_marked_log_is_not_used_again(tmp_path: Path) -> None:
 
 def test_a_new_id_removes_the_mark_with_the_old_log(tmp_path: Path) -> None:
     config = marked(tmp_path)
-    claims: list[Claim] = []
+    claims: list[ReplacementClaim] = []
 
-    def ask(_url: str, claim: Claim) -> Grant:
+    def ask(_url: str, claim: ReplacementClaim) -> Grant:
         claims.append(claim)
         return Grant(claim.cluster_id, 12, True, (Member(12, ("http://localhost:2380",), is_learner=True),))
 

@@ -13,7 +13,7 @@ from quorate.consensus.log.wal_format import (
     HEADER_BYTES,
     Base,
     DamagedLog,
-    Scan,
+    SegmentContent,
     SegmentHeader,
     Tail,
     encode_batch,
@@ -44,10 +44,10 @@ class Image:
             if entries:
                 base = Base(entries[-1].index, 3, encoded.chains[-1])
 
-    def scan(self, data: bytes | None = None) -> Scan:
+    def scan(self, data: bytes | None = None) -> SegmentContent:
         return scan_segment("f.wal", (self.data if data is None else data) + bytes(ROOM), HEADER)
 
-    def try_scan(self, data: bytes) -> tuple[int, Scan | None]:
+    def try_scan(self, data: bytes) -> tuple[int, SegmentContent | None]:
         """(offset of the damage, None), or (0, the content)."""
         try:
             return 0, self.scan(data)
@@ -58,7 +58,7 @@ class Image:
         return [entry.index for entries in self.entries[:batches] for entry in entries]
 
 
-def indexes(scan: Scan) -> list[int]:
+def indexes(scan: SegmentContent) -> list[int]:
     return [place.index for place in scan.places]
 
 

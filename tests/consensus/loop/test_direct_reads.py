@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.consensus.loop.reads import PAUSE_TICKS, DirectReads
 from quorate.consensus.raft.messages import ConfState, Role
-from quorate.storage.read_requests import DirectReads as Permission
+from quorate.storage.read_requests import DirectReadPermit
 from quorate.wire.messages import DIRECT, Kind
 
 MEMBER, CONSENSUS, STORAGE = 1, 70, 80  # the last two are incarnations of their processes
@@ -21,7 +21,7 @@ class Storage:
         self.opened = self.knows_direct_reads = True
         self.sent: list[bytes] = []
         self.consensus = SimpleNamespace(peer_incarnation=CONSENSUS)
-        self.permission = Permission(self.consensus)  # type: ignore[arg-type]
+        self.permission = DirectReadPermit(self.consensus)  # type: ignore[arg-type]
 
     def send(self, kind: Kind, body: bytes) -> None:
         assert kind == Kind.DIRECT
@@ -126,6 +126,6 @@ def test_a_permission_ends_when_consensus_restarts() -> None:
 def test_a_restarted_storage_gets_a_new_permission() -> None:
     member = SoleMember()
     assert member.permits()
-    member.storage.permission = Permission(member.storage.consensus)  # type: ignore[arg-type]
+    member.storage.permission = DirectReadPermit(member.storage.consensus)  # type: ignore[arg-type]
     member.storage.peer_incarnation += 1
     assert member.permits()

@@ -14,7 +14,7 @@ from quorate.consensus.peers.transport import Peers, PeerSettings
 from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
-from quorate.wire.messages import ClusterOp, EntryKind
+from quorate.wire.messages import AppliedKind, ClusterOp
 from tests.consensus.local_member import bodies, local_member, member, put
 
 
@@ -27,7 +27,7 @@ async def test_a_chunk_reaches_storage_through_the_log(tmp_path: Path) -> None:
             assert [put(b"a") + put(b"b")] == bodies(storage.state)
             assert driver.membership.cluster_id == 0xCDF818194E3A8C32 == storage.starts[0][0]
             assert driver.member_id == 0x8E9E05C52164694D == storage.starts[0][1]
-            assert int(EntryKind.NOOP) == storage.kinds[0]
+            assert int(AppliedKind.NOOP) == storage.kinds[0]
 
 
 async def test_a_member_is_published_without_waiting_for_a_tick(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from harness.fakes.neighbours import Applied as Command
 from harness.fakes.neighbours import FakeApi, FakeStorage, grown
 from quorate.consensus.log.loss_mark import MARK
 from quorate.consensus.log.wal_format import DamagedLog
-from quorate.consensus.loop.storage_stream import Applied, Verdict, compare_history
+from quorate.consensus.loop.storage_stream import Applied, Comparison, compare_history
 from quorate.consensus.raft.messages import Append, Entry, EntryKind
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
@@ -25,12 +25,12 @@ TWO = "default=http://localhost:2380,other=http://localhost:1"
 @pytest.mark.parametrize(
     ("applied", "verdict", "beside_a_new_log"),
     [
-        ((0, 0), Verdict.SAME, Verdict.SAME),
-        ((2, 1), Verdict.SAME, Verdict.SAME),
-        ((4, 3), Verdict.SAME, Verdict.SAME),  # the same entry, not known to be committed here
-        ((3, 1), Verdict.OTHER, Verdict.OTHER),
-        ((4, 2), Verdict.LOST, Verdict.AHEAD),
-        ((9, 3), Verdict.LOST, Verdict.AHEAD),
+        ((0, 0), Comparison.SAME, Comparison.SAME),
+        ((2, 1), Comparison.SAME, Comparison.SAME),
+        ((4, 3), Comparison.SAME, Comparison.SAME),  # the same entry, not known to be committed here
+        ((3, 1), Comparison.OTHER, Comparison.OTHER),
+        ((4, 2), Comparison.LOST, Comparison.AHEAD),
+        ((9, 3), Comparison.LOST, Comparison.AHEAD),
     ],
 )
 def test_the_term_of_the_last_applied_entry_decides(applied, verdict, beside_a_new_log):
@@ -41,8 +41,8 @@ def test_the_term_of_the_last_applied_entry_decides(applied, verdict, beside_a_n
 
 def test_a_database_beyond_the_commit_index_is_of_another_history() -> None:
     core = make_core([1], commit=1)
-    assert compare_history(core, Applied(9, 1), True, 8) is Verdict.OTHER
-    assert compare_history(core, Applied(9, 1), True, 9) is Verdict.AHEAD
+    assert compare_history(core, Applied(9, 1), True, 8) is Comparison.OTHER
+    assert compare_history(core, Applied(9, 1), True, 9) is Comparison.AHEAD
 
 
 class PlacedStorage(FakeStorage):

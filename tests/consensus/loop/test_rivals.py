@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.consensus.loop.rivals import Origin, Rivals
+from quorate.consensus.loop.rivals import HistoryStart, Rivals
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.handshake import URGENT, Hello, pack_hello, parse_hello, parse_request
 from quorate.consensus.raft.messages import ConfState
@@ -17,14 +17,14 @@ REMOVED = replace(STRANGER, from_id=2, has_other_leader=True)
 FOREIGN = replace(STRANGER, cluster_id=7, has_other_leader=True)
 
 
-FOUNDED = Origin(True, True, False)
+FOUNDED = HistoryStart(True, True, False)
 STARTS = {  # the origin, and whether the member has served
     "founded": (FOUNDED, True),
-    "forced": (Origin(True, False, False), True),
-    "restored, silent": (Origin(True, False, True), False),
-    "restored, serving": (Origin(True, False, True), True),
-    "restarted": (Origin(False, False, False), True),
-    "restored, restarted": (Origin(False, False, True), True),
+    "forced": (HistoryStart(True, False, False), True),
+    "restored, silent": (HistoryStart(True, False, True), False),
+    "restored, serving": (HistoryStart(True, False, True), True),
+    "restarted": (HistoryStart(False, False, False), True),
+    "restored, restarted": (HistoryStart(False, False, True), True),
 }
 
 

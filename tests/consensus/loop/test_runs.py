@@ -19,7 +19,7 @@ from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, grown
 from quorate.consensus.loop import retention as retention_of
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.members.membership import Member, pack_newcomer
-from quorate.consensus.peers.frames import Call, CallReply
+from quorate.consensus.peers.frames import CallReply, ForwardedCall
 from quorate.consensus.raft.messages import (
     NOBODY,
     ConfChange,
@@ -31,7 +31,7 @@ from quorate.consensus.raft.messages import (
     Refusal,
 )
 from quorate.consensus.raft.messages import Role as RaftRole
-from quorate.consensus.recovery.replacement import Claim
+from quorate.consensus.recovery.replacement import ReplacementClaim
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.messages import APPLIED, CLUSTER_CALL, STORAGE_HELLO, ClusterOp, Kind, Origin, pack_chunk
@@ -63,7 +63,7 @@ async def test_an_answer_to_a_call_of_an_earlier_run_is_dropped(tmp_path: Path) 
             request = rpc.MemberRemoveRequest(ID=5).SerializeToString()
             made.calls.perform(ClusterOp.MEMBER_REMOVE, request, outcomes.append)
             driver.turn()
-            numbers += [call.number for call in sent_by(driver, Call)]
+            numbers += [call.number for call in sent_by(driver, ForwardedCall)]
             driver.enqueue([CallReply(other, driver.member_id, 1, numbers[0], 0, b"")])
             driver.turn()
     assert len(numbers) == 2
@@ -96,7 +96,7 @@ async def test_a_write_waits_for_the_stream_to_a_known_leader_and_a_call_does_no
 
         def sent() -> list[int]:
             batches = [forward for forward in sent_by(driver, Forward) if forward.kind == EntryKind.BATCH]
-            return [len(batches), len(sent_by(driver, Call))]
+            return [len(batches), len(sent_by(driver, ForwardedCall))]
 
         with FakeApi(tmp_path) as api:
             await until(lambda: api.channel.opened)
@@ -173,7 +173,7 @@ async def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytes
             driver.turn()
             await until(lambda: 5 in driver.membership.members)
             for answer in answers:
-                made.replacing._decide(Claim(0, 5, learner.peer_urls), answer)
+                made.replacing._decide(ReplacementClaim(0, 5, learner.peer_urls), answer)
             await until(lambda: all(answer.done() for answer in answers))
             assert [status for status, _ in map(Future.result, answers)] == [
                 HTTPStatus.OK,

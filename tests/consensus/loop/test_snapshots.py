@@ -21,7 +21,7 @@ from quorate.consensus.loop.snapshots import PIN_PATIENCE_S, RETRY_S, SNAPSHOT_L
 from quorate.consensus.loop.storage_stream import StreamState
 from quorate.consensus.members.membership import KnownMembers, Member, Membership, pack_newcomer
 from quorate.consensus.peers import snapshot_transfer
-from quorate.consensus.peers.frames import PeerMessage, SnapshotAck, SnapshotChunk, SnapshotEnd, SnapshotMeta
+from quorate.consensus.peers.frames import PeerMessage, SnapshotAck, SnapshotChunk, SnapshotEnd, SnapshotStart
 from quorate.consensus.peers.handshake import SNAPSHOT, Hello
 from quorate.consensus.peers.snapshot_transfer import (
     Described,
@@ -201,7 +201,7 @@ class Frames:
         self.told += 1
         match self.told:
             case 1:
-                return SnapshotMeta(2, 1, 1, described.pack())
+                return SnapshotStart(2, 1, 1, described.pack())
             case 2:
                 return SnapshotChunk(2, 1, 1, 0, google_crc32c.value(first), first)
             case 3:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.consensus.peers import frames
-from quorate.consensus.peers.frames import Decoder, FrameDamaged, PeerMessage, encode
+from quorate.consensus.peers.frames import FrameDamaged, FrameDecoder, PeerMessage, encode
 from quorate.consensus.raft import messages as raft
 from quorate.consensus.raft.messages import Entry, Refusal
 
@@ -34,11 +34,11 @@ EXAMPLES: list[PeerMessage] = [
     raft.ReadResp(*FROM, 3, 12),
     raft.Forward(*FROM, 3, 1, b"chunk" * 1000),
     *(raft.ForwardRefused(*FROM, 3, refusal) for refusal in Refusal),
-    frames.Call(*FROM, 4, 2, b"request"),
+    frames.ForwardedCall(*FROM, 4, 2, b"request"),
     frames.CallReply(*FROM, 4, 0, b"response"),
     frames.ConditionQuery(*FROM),
     frames.ConditionReply(*FROM, 12, True),
-    frames.SnapshotMeta(*FROM, b"{}"),
+    frames.SnapshotStart(*FROM, b"{}"),
     frames.SnapshotChunk(*FROM, 1 << 40, 0xFFFFFFFF, b"data"),
     frames.SnapshotAck(*FROM, 1 << 40),
     frames.SnapshotEnd(*FROM, 0xFFFFFFFF),
@@ -46,8 +46,8 @@ EXAMPLES: list[PeerMessage] = [
 STREAM = b"".join(encode(CLUSTER, message) for message in EXAMPLES)
 
 
-def decoder() -> Decoder:
-    return Decoder(CLUSTER, SENDER, RECEIVER)
+def decoder() -> FrameDecoder:
+    return FrameDecoder(CLUSTER, SENDER, RECEIVER)
 
 
 def test_every_message_can_be_decoded() -> None:
@@ -101,9 +101,9 @@ def test_a_wrong_body_with_a_valid_checksum_is_rejected(frame_type: int, body: b
 
 
 @pytest.mark.parametrize(
-    "reader", [Decoder(1, SENDER, RECEIVER), Decoder(CLUSTER, 1, RECEIVER), Decoder(CLUSTER, SENDER, 1)]
+    "reader", [FrameDecoder(1, SENDER, RECEIVER), FrameDecoder(CLUSTER, 1, RECEIVER), FrameDecoder(CLUSTER, SENDER, 1)]
 )
-def test_a_frame_for_another_member_is_rejected(reader: Decoder) -> None:
+def test_a_frame_for_another_member_is_rejected(reader: FrameDecoder) -> None:
     with pytest.raises(FrameDamaged, match="another member"):
         reader.feed(STREAM)
 

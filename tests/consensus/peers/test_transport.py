@@ -58,7 +58,7 @@ class End:
         self.peers.flush()
 
 
-def files_of(authority: Authority, cert: str, key: str, **settings: Any) -> policy.TlsFiles:
+def files_of(authority: Authority, cert: str, key: str, **settings: Any) -> policy.TlsSettings:
     given: dict[str, Any] = {
         "data_dir": str(authority.directory / "m"),
         "peer_cert_file": cert,
@@ -70,7 +70,7 @@ def files_of(authority: Authority, cert: str, key: str, **settings: Any) -> poli
     return policy.peer_side(Config(**given))
 
 
-def good_files(authority: Authority, name: str, **settings: Any) -> policy.TlsFiles:
+def good_files(authority: Authority, name: str, **settings: Any) -> policy.TlsSettings:
     cert, key, _ = authority.files(name, Subject(name, LOCAL), Purpose.PEER)
     return files_of(authority, cert, key, **settings)
 
@@ -96,7 +96,7 @@ def end_of(loop, settings: PeerSettings, membership: Membership, listener: tuple
 
 
 @asynccontextmanager
-async def connected(*sides: policy.TlsFiles) -> AsyncIterator[list[End]]:
+async def connected(*sides: policy.TlsSettings) -> AsyncIterator[list[End]]:
     """Members 1, 2, … with these certificates. Each is started and dials the others."""
     loop = asyncio.get_running_loop()
     listeners = [bound() for _ in sides]
@@ -185,7 +185,7 @@ async def test_round_trips_are_measured_on_plain_and_on_encrypted_connections(au
 
 
 async def test_members_with_generated_certificates_exchange_messages(tmp_path, caplog):
-    def made(name: str) -> policy.TlsFiles:
+    def made(name: str) -> policy.TlsSettings:
         return policy.peer_side(Config(data_dir=str(tmp_path / name), peer_auto_tls=True))
 
     def shown(port: int) -> bytes:
@@ -195,7 +195,7 @@ async def test_members_with_generated_certificates_exchange_messages(tmp_path, c
         with context.wrap_socket(socket.create_connection(("127.0.0.1", port), 10)) as connection:
             return connection.getpeercert(binary_form=True) or b""
 
-    def of_files(files: policy.TlsFiles) -> tuple[bytes, bool]:
+    def of_files(files: policy.TlsSettings) -> tuple[bytes, bool]:
         """The generated certificate, and whether only its owner can read the key."""
         is_secret = Path(files.key_file).stat().st_mode & 0o077 == 0
         return ssl.PEM_cert_to_DER_cert(Path(files.cert_file).read_text()), is_secret

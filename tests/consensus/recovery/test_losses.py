@@ -17,7 +17,7 @@ from quorate.consensus.members.membership import Member
 from quorate.consensus.members.meta import MetaFiles
 from quorate.consensus.raft.messages import ConfState
 from quorate.consensus.recovery.lost_log import MARK, Hooks, Rejoining, heal
-from quorate.consensus.recovery.replacement import Claim, Grant, refusal
+from quorate.consensus.recovery.replacement import Grant, ReplacementClaim, refusal
 from quorate.node.settings.config import Config
 from tests.consensus.local_member import local_member
 
@@ -92,7 +92,7 @@ def test_a_healing_member_asks_the_leader_that_another_member_names(tmp_path: Pa
     """The membership is lost with the log, and the one in the flags may be outdated."""
     asked: list[str] = []
 
-    def ask(url: str, _claim: Claim) -> Grant:
+    def ask(url: str, _claim: ReplacementClaim) -> Grant:
         asked.append(url)
         if url == FOLLOWER:
             raise refusal(url, HTTPStatus.MISDIRECTED_REQUEST, b'{"leader": ["%s"]}' % LEADER.encode())

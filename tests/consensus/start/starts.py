@@ -4,14 +4,14 @@ from pathlib import Path
 
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.node.settings.config import Config
 
 URLS = [f"http://127.0.0.{number}:2380" for number in (1, 2, 3)]
 SEGMENT_BYTES = 128 * 1024
 
 
-def nobody(_url: str, _timeout: float) -> Known:
+def nobody(_url: str, _timeout: float) -> ReportedMembers:
     raise OSError("nobody there")
 
 

@@ -13,7 +13,14 @@ from quorate.consensus.members.membership import Member, derive_member_id
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
 from quorate.consensus.start import bootstrap
 from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.member_list import ANSWER_S, FIRST_ANSWER_S, PATIENCE_S, FetchMembers, Known, Patience
+from quorate.consensus.start.member_list import (
+    ANSWER_S,
+    FIRST_ANSWER_S,
+    PATIENCE_S,
+    FetchMembers,
+    Patience,
+    ReportedMembers,
+)
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
 from tests.consensus.start.starts import SEGMENT_BYTES, nobody
@@ -24,7 +31,7 @@ TOKEN = "etcd-cluster"  # the default of --initial-cluster-token
 
 
 def answering(cluster: int, members: list[Member]) -> FetchMembers:
-    return lambda _url, _timeout: Known(cluster, members, index=7)
+    return lambda _url, _timeout: ReportedMembers(cluster, members, index=7)
 
 
 def config(tmp_path: Path, **settings: Any) -> Config:
@@ -219,8 +226,8 @@ def test_a_wrong_join_is_refused_in_etcds_words(tmp_path: Path, fetch: FetchMemb
 ALL_THREE = f"a={URL_A},b={URL_B},c={URL_C}"
 OWN, B, C = Member(77, (URL_A,)), Member(2, (URL_B,), "b", ("http://b:2379",)), Member(3, (URL_C,), "c")
 FORMER = Member(66, (URL_A,), "a", ("http://a:2379",))  # removed, and its address was given to the new member
-BEFORE, AFTER = Known(1, [B, C], index=10), Known(1, [OWN, B, C], index=20)
-Answer = Known | type[OSError]
+BEFORE, AFTER = ReportedMembers(1, [B, C], index=10), ReportedMembers(1, [OWN, B, C], index=20)
+Answer = ReportedMembers | type[OSError]
 
 
 class Others:
@@ -232,12 +239,12 @@ class Others:
         self._answers = answers
         self.patience = Patience(lambda: self.now, self._pass)
 
-    def fetch(self, url: str, timeout_s: float) -> Known:
+    def fetch(self, url: str, timeout_s: float) -> ReportedMembers:
         name = {URL_B: "b", URL_C: "c"}[url]
         self.asked.append((name, timeout_s))
         answers = self._answers[name]
         answer = answers.pop(0) if len(answers) > 1 else answers[0]
-        if isinstance(answer, Known):
+        if isinstance(answer, ReportedMembers):
             return answer
         if answer is TimeoutError:
             self.now += timeout_s
@@ -266,7 +273,7 @@ class Others:
 
 
 @pytest.mark.parametrize(("b", "c"), [(BEFORE, AFTER), (AFTER, BEFORE)])
-def test_joining_uses_the_first_list_with_the_new_member(b: Known, c: Known) -> None:
+def test_joining_uses_the_first_list_with_the_new_member(b: ReportedMembers, c: ReportedMembers) -> None:
     others = Others(b=[b], c=[c])
     assert others.joined() == (77, 0)
 
@@ -319,15 +326,15 @@ def test_if_no_member_answers_in_a_second_etcds_timeout_applies() -> None:
 @pytest.mark.parametrize("lagging_index", [15, 0])
 def test_joining_ignores_an_id_that_a_newer_list_lacks(lagging_index: int) -> None:
     """A lagging member may list a former member at the new one's address."""
-    former = Known(1, [FORMER, B, C], index=lagging_index)
+    former = ReportedMembers(1, [FORMER, B, C], index=lagging_index)
     others = Others(b=[former], c=[AFTER])
     assert others.joined() == (77, 0)
-    gone = Others(b=[former], c=[Known(1, [B, C], index=17)])
+    gone = Others(b=[former], c=[ReportedMembers(1, [B, C], index=17)])
     assert gone.refused()[0].endswith("member count is unequal")
 
 
 def test_joining_waits_for_all_lists_if_the_id_may_be_of_a_former_member() -> None:
-    former = Known(1, [FORMER, B, C], index=15)
+    former = ReportedMembers(1, [FORMER, B, C], index=15)
     others = Others(b=[former], c=[OSError, OSError, AFTER])
     assert others.joined()[0] == 77
     alone = Others(b=[former], c=[OSError])
@@ -337,7 +344,7 @@ def test_joining_waits_for_all_lists_if_the_id_may_be_of_a_former_member() -> No
 
 
 def test_joining_accepts_a_list_without_members_added_later() -> None:
-    later = Known(1, [OWN, B, C, Member(5, ("http://127.0.0.5:2380",))], index=30)
+    later = ReportedMembers(1, [OWN, B, C, Member(5, ("http://127.0.0.5:2380",))], index=30)
     others = Others(b=[later], c=[AFTER])
     assert others.joined() == (77, 0)
 
@@ -350,7 +357,7 @@ def test_joining_rejects_members_of_different_clusters() -> None:
 
 
 def test_an_added_member_started_as_new_is_told_the_missing_flag(tmp_path: Path) -> None:
-    added = Known(5, [Member(6, (URL_B,), "b", ("http://b:2379",)), Member(7, (URL_A,), "")], index=7)
+    added = ReportedMembers(5, [Member(6, (URL_B,), "b", ("http://b:2379",)), Member(7, (URL_A,), "")], index=7)
     text = refusal(tmp_path, lambda _url, _timeout: added)
     assert text == "this member was added to the running cluster 5; start it with --initial-cluster-state existing"
     start = begin(tmp_path, lambda _url, _timeout: added, initial_cluster_state="existing")
@@ -359,7 +366,9 @@ def test_an_added_member_started_as_new_is_told_the_missing_flag(tmp_path: Path)
 
 
 def test_another_token_founds_a_new_cluster_beside_a_running_one(tmp_path: Path) -> None:
-    served = Known(5, [Member(6, (URL_B,), "b", ("http://b:2379",)), Member(7, (URL_A,), "a", ("http://a:2379",))])
+    served = ReportedMembers(
+        5, [Member(6, (URL_B,), "b", ("http://b:2379",)), Member(7, (URL_A,), "a", ("http://a:2379",))]
+    )
     start = begin(tmp_path, lambda _url, _timeout: served, initial_cluster_token="another")
     assert start.meta.membership.cluster_id != 5
     start.wal.abandon()

@@ -30,11 +30,11 @@ from quorate.consensus.peers.handshake import URGENT, Hello, check_hello
 from quorate.consensus.raft.confchange import encode
 from quorate.consensus.raft.messages import ConfState, Entry, EntryKind, HardState
 from quorate.consensus.recovery import lost_log
-from quorate.consensus.recovery.lost_log import Hooks, Stopped
-from quorate.consensus.recovery.replacement import Claim, Grant
+from quorate.consensus.recovery.lost_log import Hooks, StopRequested
+from quorate.consensus.recovery.replacement import Grant, ReplacementClaim
 from quorate.consensus.start import bootstrap, new_cluster, opening
 from quorate.consensus.start.bootstrap import Start
-from quorate.consensus.start.member_list import Known, Patience
+from quorate.consensus.start.member_list import Patience, ReportedMembers
 from quorate.discovery import joining
 from quorate.discovery.registry import DiscoveryFailed
 from quorate.node.process.lifecycle import OperatorError
@@ -106,14 +106,14 @@ class Site:
             self.are_there = True
             self.start(replace(self.own, initial_cluster=ALL)).wal.close()
 
-    def fetch(self, url: str, _timeout_s: float) -> Known:
+    def fetch(self, url: str, _timeout_s: float) -> ReportedMembers:
         if not self.are_there or url == URLS[0]:
             raise OSError("connection refused")
-        return Known(self.cluster.cluster_id, self.cluster.ordered(), self.cluster.index)
+        return ReportedMembers(self.cluster.cluster_id, self.cluster.ordered(), self.cluster.index)
 
-    def grant(self, _url: str, claim: Claim) -> Grant:
+    def grant(self, _url: str, claim: ReplacementClaim) -> Grant:
         if not self.are_there or claim.cluster_id not in (0, self.cluster.cluster_id):
-            raise Stopped  # it would ask for ever
+            raise StopRequested  # it would ask for ever
         staying = [member for member in self.cluster.ordered() if member.id != self.own_id]
         self.own_id = 100 + len(self.cluster.removed)
         conf = ConfState(tuple(member.id for member in staying), (), (self.own_id,))
@@ -145,7 +145,7 @@ class Site:
         except (OperatorError, DiscoveryFailed, validation.Invalid) as error:
             assert "\n" not in str(error)  # noqa: PT017 - only some combinations are refused
             return self.run(config, "there") if peers == "late" else ENDED
-        except Stopped:
+        except StopRequested:
             return self.run(config, "there") if peers == "late" else WAITS
         wal = start.wal
         own = known_membership(start.meta.membership, wal.recovered, wal.last_index)
@@ -162,7 +162,7 @@ class Site:
     def _is_stopped(self, start: Start, own: Membership, has_empty_log: bool) -> bool:
         """Let the others dial, as the peer port decides."""
         judge = rivals.Rivals(
-            start.meta.member_id, own, rivals.Origin(start.begins_history, start.is_new, self.is_restored)
+            start.meta.member_id, own, rivals.HistoryStart(start.begins_history, start.is_new, self.is_restored)
         )
         for sender in self.cluster.members.keys() - {self.own_id}:
             is_known = self.cluster.members[self.own_id].is_started
@@ -247,7 +247,7 @@ def test_a_refused_force_changes_nothing(tmp_path: Path, disk: str, text: str) -
 def test_force_is_refused_beside_any_voter_unless_the_data_is_a_copy(tmp_path, answering, advertised):
     site = Site(tmp_path, ORIGINS[0])
     site.prepare("whole", site.own)
-    known = Known(site.cluster.cluster_id, site.cluster.ordered())
+    known = ReportedMembers(site.cluster.cluster_id, site.cluster.ordered())
     site.fetch = lambda url, timeout_s: known if answering[URLS.index(url)] else nobody(url, timeout_s)
     config = replace(site.own, force_new_cluster=True, initial_advertise_peer_urls=advertised)
     is_refused = any(answering[1:]) and not answering[0]

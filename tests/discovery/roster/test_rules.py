@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from quorate.consensus.members.membership import Member
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.discovery.roster.rules import (
     Action,
     Census,
@@ -21,11 +21,11 @@ OWN = Identity(cluster_id=1, member_id=7)
 ANSWERS = {
     "silent": None,
     "empty": None,
-    "led": Known(1, [Member(7, ())], 5),
-    "led without it": Known(1, [], 9),
-    "leaderless": Known(1, [], 0),
-    "other led": Known(2, [], 5),
-    "other leaderless": Known(2, [], 0),
+    "led": ReportedMembers(1, [Member(7, ())], 5),
+    "led without it": ReportedMembers(1, [], 9),
+    "leaderless": ReportedMembers(1, [], 0),
+    "other led": ReportedMembers(2, [], 5),
+    "other leaderless": ReportedMembers(2, [], 0),
 }
 LED = {"led", "led without it"}
 
@@ -139,5 +139,5 @@ def test_one_staying_member_removes_all_overdue_ones(size):
     ],
 )
 def test_only_a_majority_with_a_leader_shows_that_a_member_was_dropped(lists, expected):
-    answers = [Known(1, [Member(ord(url), (url,)) for url in urls], index) for urls, index in lists]
+    answers = [ReportedMembers(1, [Member(ord(url), (url,)) for url in urls], index) for urls, index in lists]
     assert expected == is_dropped("x", Census(dict(enumerate(answers))))

@@ -3,16 +3,16 @@
 import pytest
 
 from quorate.consensus.members.membership import Member
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.discovery.roster import start, volume
-from quorate.discovery.roster.census import Peers
+from quorate.discovery.roster.census import RosterPeers
 from quorate.discovery.roster.rules import Census, Identity
 from quorate.node.settings.config import Config
 from quorate.wire import system
 
 URLS = [f"http://q-{position}:2380" for position in range(5)]
 OLD = [Member(at, (url,)) for at, url in enumerate(URLS)]
-REST = {at: Known(1, OLD, 0) for at in (3, 4)}  # a majority, together with this volume
+REST = {at: ReportedMembers(1, OLD, 0) for at in (3, 4)}  # a majority, together with this volume
 
 
 class StillWaiting(Exception):
@@ -41,7 +41,7 @@ def starts(tmp_path, monkeypatch):
 
     def attempt(running):
         monkeypatch.setattr(system, "clock", Clock())
-        monkeypatch.setattr(Peers, "census", lambda _peers: Census(running))
+        monkeypatch.setattr(RosterPeers, "census", lambda _peers: Census(running))
         try:
             return bool(start.settings(config))
         except StillWaiting:
@@ -51,11 +51,11 @@ def starts(tmp_path, monkeypatch):
 
 
 def test_an_old_majority_waits_while_a_newer_cluster_lacks_a_leader(starts):
-    assert not starts(REST | {0: Known(2, [], 0)})
+    assert not starts(REST | {0: ReportedMembers(2, [], 0)})
     assert starts(REST)
 
 
 def test_a_volume_that_has_seen_another_cluster_lead_stays_out_until_its_own_has_a_leader(starts):
-    assert not starts({0: Known(2, [], 7)})
+    assert not starts({0: ReportedMembers(2, [], 7)})
     assert not starts(REST)
-    assert starts({3: Known(1, OLD, 7)})
+    assert starts({3: ReportedMembers(1, OLD, 7)})

@@ -13,11 +13,11 @@ from quorate.client import methods
 from quorate.client.connection import Connection
 from quorate.client.errors import EtcdError
 from quorate.consensus.members.membership import Member
-from quorate.consensus.start.member_list import Known
+from quorate.consensus.start.member_list import ReportedMembers
 from quorate.discovery import steward
 from quorate.discovery.root_user import Login
 from quorate.discovery.roster import volume
-from quorate.discovery.roster.census import Peers
+from quorate.discovery.roster.census import RosterPeers
 from quorate.discovery.roster.leaving import Leaving
 from quorate.node.places import SUPERVISOR_PID_VARIABLE
 from quorate.node.settings.config import Config
@@ -112,22 +112,24 @@ def second(root, tmp_path):
 
 def stop(config, monkeypatch, *answers):
     """Stop a member while the peer ports give these answers."""
-    monkeypatch.setattr(Peers, "_ask", lambda peers, url: answers[peers.urls.index(url)])
+    monkeypatch.setattr(RosterPeers, "_ask", lambda peers, url: answers[peers.urls.index(url)])
     asyncio.run(steward.leave_if_surplus(Leaving(config, Login(config))))
 
 
-@pytest.mark.parametrize("own_list", [Known(1, MEMBERS, 0), "it has none"], ids=["refused login", "no own list"])
+@pytest.mark.parametrize(
+    "own_list", [ReportedMembers(1, MEMBERS, 0), "it has none"], ids=["refused login", "no own list"]
+)
 def test_a_member_that_the_others_have_removed_does_not_delay_its_stop(root, second, monkeypatch, caplog, own_list):
     Path(second.roster_size).write_text("1")
     root.password = "two"
-    stop(second, monkeypatch, Known(1, MEMBERS[:1], 9), own_list)
+    stop(second, monkeypatch, ReportedMembers(1, MEMBERS[:1], 9), own_list)
     assert "the others have removed this member" in caplog.text
     assert not volume.has_mark(second, volume.REMOVED)
 
 
 def test_a_member_that_runs_on_a_left_over_volume_marks_it_and_ends_its_node(second, monkeypatch):
-    answers, stop, signals = (Known(2, MEMBERS[:1], 9), Known(1, MEMBERS, 0)), asyncio.Event(), []
-    monkeypatch.setattr(Peers, "_ask", lambda peers, url: answers[peers.urls.index(url)])
+    answers, stop, signals = (ReportedMembers(2, MEMBERS[:1], 9), ReportedMembers(1, MEMBERS, 0)), asyncio.Event(), []
+    monkeypatch.setattr(RosterPeers, "_ask", lambda peers, url: answers[peers.urls.index(url)])
     monkeypatch.setenv(SUPERVISOR_PID_VARIABLE, "99999999")
     monkeypatch.setattr(steward.os, "kill", lambda *sent: (signals.append(sent), stop.set()))
     Path(second.roster_size).write_text("2")
@@ -150,5 +152,5 @@ def test_a_stopping_member_leaves_only_if_the_size_was_lowered(second, monkeypat
     monkeypatch.setattr(Connection, "call", call)
     monkeypatch.setattr(steward, "SIZE_S_MAX", 0)
     Path(second.roster_size).write_text(size)
-    stop(second, monkeypatch, Known(1, MEMBERS, 9), Known(1, MEMBERS, 9))
+    stop(second, monkeypatch, ReportedMembers(1, MEMBERS, 9), ReportedMembers(1, MEMBERS, 9))
     assert (expected, bool(expected)) == (removed, volume.has_mark(second, volume.REMOVED))

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.node.launcher.outlet import Outlet
+from quorate.node.launcher.outlet import LogOutlet
 
 BOUND = 8192
 
@@ -31,7 +31,7 @@ def filled(writer: int) -> int:
         return total
 
 
-def drained(reader: int, outlet: Outlet) -> bytes:
+def drained(reader: int, outlet: LogOutlet) -> bytes:
     """All bytes that were written or still wait."""
     os.set_blocking(reader, False)
     heard = b""
@@ -46,7 +46,7 @@ def drained(reader: int, outlet: Outlet) -> bytes:
 
 def test_output_is_written_at_once_if_the_pipe_has_space(pipe: tuple[int, int]) -> None:
     reader, writer = pipe
-    outlet = Outlet(writer)
+    outlet = LogOutlet(writer)
     outlet.write("one\n")
     outlet.write_lines(b"two\n")
     assert os.read(reader, 100) == b"one\ntwo\n"
@@ -56,7 +56,7 @@ def test_output_is_written_at_once_if_the_pipe_has_space(pipe: tuple[int, int]) 
 def test_output_for_a_full_pipe_waits_up_to_a_limit_and_drops_are_counted(pipe: tuple[int, int]) -> None:
     reader, writer = pipe
     before = filled(writer)
-    outlet = Outlet(writer, BOUND)
+    outlet = LogOutlet(writer, BOUND)
     lines = [b"%04d %s\n" % (number, b"." * 100) for number in range(200)]
     for line in lines:
         outlet.write_lines(line)
@@ -73,7 +73,7 @@ def test_output_for_a_full_pipe_waits_up_to_a_limit_and_drops_are_counted(pipe: 
 
 def test_the_stop_waits_only_briefly_for_a_reader(pipe: tuple[int, int]) -> None:
     filled(pipe[1])
-    outlet = Outlet(pipe[1])
+    outlet = LogOutlet(pipe[1])
     outlet.write("last words\n")
     outlet.drain(0.05)
     assert outlet.is_waiting
@@ -81,7 +81,7 @@ def test_the_stop_waits_only_briefly_for_a_reader(pipe: tuple[int, int]) -> None
 
 def test_a_closed_pipe_ends_no_process() -> None:
     reader, writer = os.pipe()
-    outlet = Outlet(writer)
+    outlet = LogOutlet(writer)
     os.close(reader)
     outlet.write("to nobody\n")
     assert not outlet.is_waiting

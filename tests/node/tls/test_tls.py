@@ -28,7 +28,7 @@ def authority(tmp_path: Path) -> Authority:
     return Authority(tmp_path, "good")
 
 
-def server_files(authority: Authority, **settings: Any) -> policy.TlsFiles:
+def server_files(authority: Authority, **settings: Any) -> policy.TlsSettings:
     cert, key, _ = authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
     given: dict[str, Any] = {
         "name": "m",
@@ -132,7 +132,7 @@ def test_an_unreadable_revocation_list_rejects_all_clients(authority: Authority)
         policy.check_peer(files, served, "127.0.0.1")
 
 
-def peer_files(authority: Authority, **settings: Any) -> policy.TlsFiles:
+def peer_files(authority: Authority, **settings: Any) -> policy.TlsSettings:
     cert, key, _ = authority.files("peer", Subject("peer", ("localhost",)), Purpose.PEER)
     given: dict[str, Any] = {
         "name": "m",

@@ -73,7 +73,7 @@ class Pair:
         )
         return str(cert), str(key)
 
-    def member(self, own: tuple[Issued, ...], **settings: object) -> policy.TlsFiles:
+    def member(self, own: tuple[Issued, ...], **settings: object) -> policy.TlsSettings:
         cert, key = self._files("member", *own)
         given = {"peer_cert_file": cert, "peer_key_file": key, "peer_trusted_ca_file": str(self.ca)}
         return policy.peer_side(

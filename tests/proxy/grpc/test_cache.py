@@ -4,11 +4,11 @@ import pytest
 
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proxy.grpc import cache
-from quorate.proxy.grpc.cache import AGE_S, Cache, Interval, written_by
+from quorate.proxy.grpc.cache import AGE_S, Cache, KeyInterval, written_by
 
 
-def interval(key: str, end: str = "") -> Interval:
-    return Interval.of(rpc.RangeRequest(key=key.encode(), range_end=end.encode()))
+def interval(key: str, end: str = "") -> KeyInterval:
+    return KeyInterval.of(rpc.RangeRequest(key=key.encode(), range_end=end.encode()))
 
 
 def filled(key: str = "b", end: str = "") -> Cache:
@@ -70,4 +70,4 @@ def test_a_transaction_writes_in_both_branches_and_in_inner_ones() -> None:
     read = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"r"))
     inner = rpc.RequestOp(request_txn=rpc.TxnRequest(success=[delete]))
     written = list(written_by(rpc.TxnRequest(success=[put, read], failure=[inner])))
-    assert written == [Interval(b"p", b"p\0"), Interval(b"d", b"e")]
+    assert written == [KeyInterval(b"p", b"p\0"), KeyInterval(b"d", b"e")]

@@ -5,7 +5,7 @@ import random
 from harness import seeds
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto.kv_pb2 import Event, KeyValue
-from quorate.proxy.grpc.feeds import Feed, Watcher
+from quorate.proxy.grpc.feeds import ProxiedWatcher, SharedFeed
 
 
 class Reader:
@@ -27,15 +27,15 @@ def events(*revisions: int, size: int = 1) -> rpc.WatchResponse:
     return rpc.WatchResponse(header=rpc.ResponseHeader(revision=revisions[-1]), watch_id=1, events=happened)
 
 
-def begun(start: int, kept_bytes_max: int = 1000) -> Feed:
-    feed = Feed(1, b"", kept_bytes_max)
+def begun(start: int, kept_bytes_max: int = 1000) -> SharedFeed:
+    feed = SharedFeed(1, b"", kept_bytes_max)
     feed.begin(start)
     return feed
 
 
-def joined(feed: Feed, start: int, watch_id: int = 0) -> Reader:
+def joined(feed: SharedFeed, start: int, watch_id: int = 0) -> Reader:
     reader = Reader()
-    feed.join(Watcher(reader, watch_id, start))
+    feed.join(ProxiedWatcher(reader, watch_id, start))
     return reader
 
 
@@ -65,7 +65,7 @@ def test_a_watcher_cannot_join_after_its_events_were_dropped() -> None:
     feed.spread(events(8, size=200))
     assert not feed.has_since(5)
     assert feed.has_since(6)
-    assert not Feed(2, b"").has_since(100), "the member has not answered yet"
+    assert not SharedFeed(2, b"").has_since(100), "the member has not answered yet"
 
 
 def test_a_watcher_for_the_future_waits_for_it() -> None:

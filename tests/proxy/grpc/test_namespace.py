@@ -167,9 +167,9 @@ def _with_one_key(message: Descriptor, key: bytes, depth: int = 5) -> Iterator[M
 @pytest.mark.parametrize("path", rewriters(PREFIX))
 def test_every_key_of_a_method_is_rewritten(path: str) -> None:
     method, rewriter = METHODS[path], rewriters(PREFIX)[path]
-    for request in _with_one_key(method.input_type, b"door"):
-        assert b"team/door" in rewriter.request(request.SerializeToString()), request
-    for answer in _with_one_key(method.output_type, b"team/door"):
+    for request in _with_one_key(method.input_type, b"api"):
+        assert b"team/api" in rewriter.request(request.SerializeToString()), request
+    for answer in _with_one_key(method.output_type, b"team/api"):
         rewritten = rewriter.answer(answer.SerializeToString())
-        assert b"door" in rewritten, answer
+        assert b"api" in rewritten, answer
         assert b"team/" not in rewritten, answer

@@ -116,8 +116,8 @@ def test_watchers_leases_locks_and_elections_stay_in_the_namespace(spaced: Proxy
 
 
 def _lock_and_unlock(inside: Caller, outside: Client, lease: int) -> None:
-    held = inside.unary("Lock/Lock", v3lock_pb2.LockRequest(name=b"door", lease=lease))
-    assert held.key == b"door/%x" % lease
+    held = inside.unary("Lock/Lock", v3lock_pb2.LockRequest(name=b"api", lease=lease))
+    assert held.key == b"api/%x" % lease
     assert outside.get(NAMESPACE.encode() + held.key).kvs
     keys = inside.unary("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)).keys
     assert list(keys) == [held.key]

@@ -10,7 +10,7 @@ from quorate.storage.backup import etcd_reader as reader
 from quorate.storage.backup.bbolt.reader import BboltFile
 from quorate.storage.db.schema import DamagedDatabase
 from quorate.wire.messages import Op
-from quorate.wire.v2 import Ecode, Method, V2Error, V2Request, Wait
+from quorate.wire.v2 import Ecode, V2Error, V2Method, V2Request, Wait
 from tests.storage.backup.files import written
 from tests.storage.member import Member
 from tests.storage.v2.members import NOON_NS, member_of
@@ -116,15 +116,15 @@ def test_a_lease_keeps_its_remaining_time(member: Member, tmp_path: Path) -> Non
 def test_the_keys_of_the_v2_api_are_restored_without_their_history(tmp_path: Path) -> None:
     member = member_of(tmp_path / "db")
     puts = [
-        V2Request(Method.PUT, b"/1/d/%d" % number, b"v" * number, ttl=number or None, time_ns=NOON_NS)
+        V2Request(V2Method.PUT, b"/1/d/%d" % number, b"v" * number, ttl=number or None, time_ns=NOON_NS)
         for number in range(300)
     ]
-    for request in (*puts, V2Request(Method.PUT, b"/1/empty", is_dir=True), V2Request(Method.DELETE, b"/1/d/7")):
+    for request in (*puts, V2Request(V2Method.PUT, b"/1/empty", is_dir=True), V2Request(V2Method.DELETE, b"/1/d/7")):
         member.apply(Op.V2, request.pack())
     reader.convert(written(member, tmp_path / "etcd.db"), tmp_path / "again")
     again = Member(tmp_path / "again")
     stores = [each.state.v2 for each in (member, again)]
-    read = V2Request(Method.GET, b"/1", recursive=True, is_sorted=True)
+    read = V2Request(V2Method.GET, b"/1", recursive=True, is_sorted=True)
     before, after = (store.do(read) for store in stores)
     assert before == after
     assert b'"/empty","dir":true' in after.body

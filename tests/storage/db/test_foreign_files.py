@@ -13,10 +13,10 @@ from quorate.ctl.files import backup
 from quorate.node.settings.config import Config
 from quorate.proto import auth_pb2, kv_pb2
 from quorate.storage.backup import importer, restoration
-from quorate.storage.backup.importer import Record, Revisions, TimeToLive, Users
+from quorate.storage.backup.importer import AuthData, CompactRevisions, EtcdRecord, TimeToLive
 from quorate.storage.db import schema, scrub, snapshot
 from quorate.storage.db.records import read_varint
-from quorate.storage.db.schema import REVISION_MAX, DamagedDatabase, seal_of, sealed
+from quorate.storage.db.schema import REVISION_MAX, DamagedDatabase, checksummed, history_crc
 from quorate.storage.machine.state import State
 from quorate.wire.messages import record_id
 
@@ -28,9 +28,13 @@ def image(tmp_path: Path) -> Path:
     """An undamaged snapshot with one key, which is attached to a lease."""
     path = tmp_path / "image"
     pair = kv_pb2.KeyValue(key=b"a", value=b"1", create_revision=2, mod_revision=2, version=1, lease=9)
-    users = Users(False, 1, [auth_pb2.User(name=b"root")], [])
+    users = AuthData(False, 1, [auth_pb2.User(name=b"root")], [])
     importer.write(
-        path, [Record(2, 0, False, pair.SerializeToString())], {9: TimeToLive(60, 60)}, users, Revisions(-1, -1)
+        path,
+        [EtcdRecord(2, 0, False, pair.SerializeToString())],
+        {9: TimeToLive(60, 60)},
+        users,
+        CompactRevisions(-1, -1),
     )
     change(path, "UPDATE state SET applied_index = ?", INDEX)
     return path
@@ -114,7 +118,7 @@ def test_a_raised_revision_stays_below_the_last(image: Path) -> None:
 @pytest.mark.parametrize("record", [record_id(3, 0, False), (1 << 63) - 2, 0, -2])
 def test_a_record_of_no_revision_is_damage(image: Path, record: int) -> None:
     blob = b"\x12\x03\x0a\x01a"
-    row = (record, 0, seal_of(record, 0, blob), b"a", blob)
+    row = (record, 0, history_crc(record, 0, blob), b"a", blob)
     change(image, "INSERT INTO history VALUES (?, ?, ?, ?, ?)", *row)
     for reader in (restoration.contents, opened):
         with pytest.raises(DamagedDatabase, match="a record is of no revision"):
@@ -133,7 +137,7 @@ def test_a_record_of_no_revision_is_damage(image: Path, record: int) -> None:
     ],
 )
 def test_an_impossible_row_is_damage(image: Path, statement: str, row: tuple[Any, ...]) -> None:
-    change(image, statement, *sealed(row))
+    change(image, statement, *checksummed(row))
     with pytest.raises(DamagedDatabase):
         opened(image)
 
@@ -141,7 +145,7 @@ def test_an_impossible_row_is_damage(image: Path, statement: str, row: tuple[Any
 @pytest.mark.parametrize("blob", [b"", b"\x12", b"\x12\x01\x0a", b"\x12\x03\x0a\x01b", b"\x12" + b"\xff" * 200_000])
 def test_an_undecodable_record_is_damage(image: Path, blob: bytes) -> None:
     record = record_id(2, 0, False)
-    change(image, "UPDATE history SET kv = ?, crc = ?", blob, seal_of(record, 0, blob))
+    change(image, "UPDATE history SET kv = ?, crc = ?", blob, history_crc(record, 0, blob))
     with pytest.raises(DamagedDatabase, match="is not what was written"):
         scrub.verify(image)
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.storage.db import upkeep
-from quorate.storage.db.upkeep import PAUSE_SHARE, SLICE_S, Rest, Vacuum, next_size
+from quorate.storage.db.upkeep import PAUSE_SHARE, SLICE_S, Pause, Vacuum, next_size
 from quorate.wire import system
 from tests.storage.member import Member
 
@@ -24,7 +24,7 @@ def test_the_next_slice_is_as_large_as_its_time_allows() -> None:
 def test_a_long_slice_is_followed_by_a_longer_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 5.0
     monkeypatch.setattr(system, "clock", SimpleNamespace(time=time.time, perf_counter=lambda: now))
-    rest = Rest()
+    rest = Pause()
     assert not rest.is_on
     rest.begin(0.25)
     now += 0.25 * PAUSE_SHARE - 0.01

@@ -4,7 +4,7 @@ from typing import Any
 
 from quorate.proto import auth_pb2, rpc_pb2
 from quorate.proto import explore_pb2 as explore
-from quorate.storage.reads.scans import Deferred
+from quorate.storage.reads.scans import DeferredAnswer
 from quorate.wire import errors
 from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller
@@ -16,7 +16,7 @@ def ask(member: Member, identity: bytes = b"", **kind: Any) -> explore.Answer:
     body = explore.Question(**kind).SerializeToString()
     (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [pack_command(Op.EXPLORE, body, identity)]))
     (result,) = member.reads.chunk(chunk)
-    if isinstance(result, Deferred):
+    if isinstance(result, DeferredAnswer):
         return explore.Answer.FromString(member.finish(result))
     assert isinstance(result, bytes)
     if result[0]:

@@ -286,7 +286,7 @@ def test_a_fault_ends_only_its_question(member, monkeypatch, fault):
 
     for _ in range(1000):
         member.put(b"k", b"v")
-    monkeypatch.setattr("quorate.storage.explore.views.Budget.use", fail)
+    monkeypatch.setattr("quorate.storage.explore.views.AnswerRoom.use", fail)
     for name, question in {**QUESTIONS, "history": explore.History(key=b"k")}.items():
         assert ask(member, **{name: question}).failed, name
 

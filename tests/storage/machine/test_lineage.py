@@ -8,7 +8,7 @@ from quorate.storage.backup import restoration
 from quorate.storage.db import snapshot
 from quorate.storage.machine.lessor import RENEWALS_KEPT
 from quorate.wire.lineage import NO_ENTRY, Lineage, checksum_of
-from quorate.wire.messages import START, EntryKind, Kind, Op, chunks_of, commands_of
+from quorate.wire.messages import START, AppliedKind, Kind, Op, chunks_of, commands_of
 from tests.storage.member import Member
 from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Ring, put
 
@@ -17,8 +17,8 @@ def test_the_lineage_survives_rewritten_renewals_snapshots_and_defragmentation(t
     member = Member(tmp_path / "db")
     assert Lineage() == member.state.lineage.current
     member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=60))
-    member.state.lineage.note(CLUSTER_ID, 1, b"entry", EntryKind.BATCH)
-    member.state.lineage.note(CLUSTER_ID, 2, b"", EntryKind.NOOP)
+    member.state.lineage.note(CLUSTER_ID, 1, b"entry", AppliedKind.BATCH)
+    member.state.lineage.note(CLUSTER_ID, 2, b"", AppliedKind.NOOP)
     member.state.commit()
     member.apply(Op.LEASE_RENEW, pack("<q", 1) * 2 * RENEWALS_KEPT)
     member.state.commit()

@@ -13,7 +13,7 @@ from quorate.storage.machine.authorizer import LEASE_COMMANDS
 from quorate.storage.machine.state import State
 from quorate.wire import levels
 from quorate.wire.lineage import Lineage
-from quorate.wire.messages import EntryKind, Op
+from quorate.wire.messages import AppliedKind, Op
 from quorate.wire.versions import CLUSTER_VERSION, CLUSTER_VERSION_OF_LEVEL_0
 from tests.storage.member import Member
 
@@ -67,7 +67,7 @@ def test_the_entries_of_an_earlier_release_are_applied_as_it_applies_them(
 @pytest.mark.parametrize("commit", releases.ALL)
 def test_earlier_releases_continue_a_database_that_names_its_cluster(tmp_path: Path, commit: str) -> None:
     state = State(tmp_path / "db", 2, 1000, 0.0)
-    state.lineage.note(2**64 - 1, 1, b"entry", EntryKind.BATCH)
+    state.lineage.note(2**64 - 1, 1, b"entry", AppliedKind.BATCH)
     written = state.lineage.current
     state.commit()
     state.close()

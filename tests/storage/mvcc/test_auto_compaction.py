@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.storage.mvcc.auto_compaction import Periodic, Policy, Revisions, policy
+from quorate.storage.mvcc.auto_compaction import ByRevisions, Periodic, Policy, policy
 
 MINUTE = 60
 HOUR = 3600
@@ -53,7 +53,7 @@ def test_only_the_leader_compacts_and_a_new_one_knows_the_history() -> None:
     assert 0 <= second - revision - HOUR <= 7 * MINUTE
 
 
-@pytest.mark.parametrize("chosen", [Periodic(HOUR, 0), Revisions(10, 0)])
+@pytest.mark.parametrize("chosen", [Periodic(HOUR, 0), ByRevisions(10, 0)])
 def test_a_store_that_does_not_change_is_compacted_once(chosen: Policy) -> None:
     store = GrowingStore(chosen)
     store.run(9 * HOUR, grows=False)
@@ -61,16 +61,16 @@ def test_a_store_that_does_not_change_is_compacted_once(chosen: Policy) -> None:
 
 
 def test_a_lost_proposal_is_repeated() -> None:
-    store = GrowingStore(Revisions(10, 0))
+    store = GrowingStore(ByRevisions(10, 0))
     store.run(11 * MINUTE, heard=False)
     assert [(300, 290), (600, 590)] == store.compactions
 
 
 def test_revision_mode_keeps_a_number_and_checks_every_five_minutes() -> None:
-    store = GrowingStore(Revisions(100, 0))
+    store = GrowingStore(ByRevisions(100, 0))
     store.run(17 * MINUTE)
     assert [(300, 200), (600, 500), (900, 800)] == store.compactions
-    store = GrowingStore(Revisions(1000, 0))
+    store = GrowingStore(ByRevisions(1000, 0))
     store.run(17 * MINUTE)
     assert not store.compactions
 

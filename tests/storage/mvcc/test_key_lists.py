@@ -9,7 +9,7 @@ from harness import seeds
 from quorate.proto import rpc_pb2
 from quorate.storage.mvcc import ranges
 from quorate.storage.reads import scans
-from quorate.storage.reads.scans import Deferred, KeyScan
+from quorate.storage.reads.scans import DeferredAnswer, KeyScan
 from quorate.wire.messages import Op
 from tests.storage.member import Member
 
@@ -107,6 +107,6 @@ def test_a_large_list_uses_the_index(tmp_path: Path, monkeypatch: pytest.MonkeyP
     for number in range(5):
         member.put(b"%d" % number)
     answer = member.reads.range(EVERYTHING.SerializeToString())
-    assert isinstance(answer, Deferred)
+    assert isinstance(answer, DeferredAnswer)
     assert isinstance(answer.work, KeyScan)
     member.close()

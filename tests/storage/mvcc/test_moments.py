@@ -45,7 +45,7 @@ def change(
 def rows(member: Member) -> list[tuple[Any, ...]]:
     """The committed rows, without their checksums."""
     member.state.commit()
-    return list(schema.opened(member.state.database.connection.execute("SELECT * FROM moment ORDER BY revision")))
+    return list(schema.verified(member.state.database.connection.execute("SELECT * FROM moment ORDER BY revision")))
 
 
 def test_a_stamp_is_no_command_of_its_own() -> None:

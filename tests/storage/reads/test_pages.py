@@ -6,7 +6,7 @@ from quorate.proto import rpc_pb2
 from quorate.storage.mvcc import ranges
 from quorate.storage.reads import scans
 from quorate.storage.reads.flows import Flow
-from quorate.storage.reads.scans import Deferred, Page
+from quorate.storage.reads.scans import DeferredAnswer, LargePage
 from tests.storage.member import Member
 
 KEYS = [b"k%03d" % number for number in range(100)]
@@ -21,7 +21,7 @@ def member(member: Member, monkeypatch: pytest.MonkeyPatch) -> Member:
     return member
 
 
-def answer_of(page: Page) -> bytes:
+def answer_of(page: LargePage) -> bytes:
     if not page.needs_reader:
         return b"".join(page.read())
     flow = page.flow = Flow()
@@ -46,9 +46,9 @@ def test_a_page_shows_its_revision_whatever_changes_between_its_slices(
         member.restart()
     request = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", limit=limit, revision=revision if is_old else 0)
     deferred = member.reads.range(request.SerializeToString())
-    assert isinstance(deferred, Deferred)
+    assert isinstance(deferred, DeferredAnswer)
     page = deferred.work
-    assert isinstance(page, Page)
+    assert isinstance(page, LargePage)
     assert revision == page.revision  # compaction waits for it
     while not page.is_prepared:
         page.prepare()

@@ -11,7 +11,7 @@ from quorate.storage.db import schema
 from quorate.storage.v2.events import EVENTS_MAX
 from quorate.storage.v2.store import FIRST_INDEX, V2Tree
 from quorate.wire.messages import Op
-from quorate.wire.v2 import KEYS, Ecode, Event, Method, V2Error, V2Request, Wait, unpack_answer
+from quorate.wire.v2 import KEYS, Ecode, Event, V2Error, V2Method, V2Request, Wait, unpack_answer
 from tests.storage.member import Member
 from tests.storage.v2.members import NOON_NS, SECOND_NS, member_of
 
@@ -29,9 +29,9 @@ class Twin:
     def do(self, request: V2Request) -> None:
         """Carry out a change. V2Error with the right code, and nothing else in it."""
         key = request.path.decode().removeprefix("/1")
-        if request.method == Method.DELETE:
+        if request.method == V2Method.DELETE:
             self.delete(key, request)
-        elif request.method == Method.POST:
+        elif request.method == V2Method.POST:
             self.create(f"{key}/{self.index + 1:020}", request)
         elif request.prev_exist is False:
             self.create(key, request)
@@ -143,7 +143,7 @@ def content(node: dict[str, Any]) -> dict[str, tuple[Any, ...]]:
 def random_request(dice: random.Random, now_ns: int, index: int) -> V2Request:
     path = KEYS + b"".join(b"/" + dice.choice(NAMES).encode() for _ in range(dice.choice((0, 1, 1, 2, 2, 3))))
     return V2Request(
-        dice.choice((Method.PUT, Method.PUT, Method.PUT, Method.POST, Method.DELETE)),
+        dice.choice((V2Method.PUT, V2Method.PUT, V2Method.PUT, V2Method.POST, V2Method.DELETE)),
         path,
         dice.choice((b"", b"1", b"2")),
         is_dir=dice.random() < 0.2,
@@ -165,7 +165,7 @@ def outcome(change: Any) -> int:
 
 
 def listing(member: Member) -> dict[str, tuple[Any, ...]]:
-    read = V2Request(Method.GET, KEYS, recursive=True, time_ns=NOON_NS)
+    read = V2Request(V2Method.GET, KEYS, recursive=True, time_ns=NOON_NS)
     return content(unpack_answer(member.ask(Op.V2, read.pack())).node)
 
 
@@ -181,7 +181,7 @@ def test_the_store_does_what_its_twin_does(seed: int, tmp_path: Path) -> None:
         assert expected == outcome(lambda: unpack_answer(member.apply(Op.V2, request.pack()))), where  # noqa: B023
         if dice.random() < 0.1:
             twin.expire(now_ns)
-            member.apply(Op.V2, V2Request(Method.SYNC, b"", time_ns=now_ns).pack())
+            member.apply(Op.V2, V2Request(V2Method.SYNC, b"", time_ns=now_ns).pack())
         if dice.random() < 0.1:
             member.state.commit()
         if dice.random() < 0.05:
@@ -191,14 +191,14 @@ def test_the_store_does_what_its_twin_does(seed: int, tmp_path: Path) -> None:
     member.close()
 
 
-def done(store: V2Tree[int], method: Method, key: str, **fields: Any) -> Event:
+def done(store: V2Tree[int], method: V2Method, key: str, **fields: Any) -> Event:
     return store.do(V2Request(method, KEYS + key.encode(), time_ns=NOON_NS, **fields))
 
 
 def test_history_and_times_to_live_survive_a_restart(tmp_path: Path) -> None:
     member = member_of(tmp_path / "db")
     for number in range(EVENTS_MAX + 5):
-        member.apply(Op.V2, V2Request(Method.PUT, b"/1/a", b"%d" % number, ttl=60, time_ns=NOON_NS).pack())
+        member.apply(Op.V2, V2Request(V2Method.PUT, b"/1/a", b"%d" % number, ttl=60, time_ns=NOON_NS).pack())
     member.state.commit()
     before = member.state.v2.history.since(0)
     member.restart()
@@ -215,7 +215,7 @@ def test_history_and_times_to_live_survive_a_restart(tmp_path: Path) -> None:
 
 def test_a_damaged_row_is_noticed(tmp_path: Path) -> None:
     member = member_of(tmp_path / "db")
-    member.apply(Op.V2, V2Request(Method.PUT, b"/1/a", b"v").pack())
+    member.apply(Op.V2, V2Request(V2Method.PUT, b"/1/a", b"v").pack())
     member.state.commit()
     member.state.database.connection.execute("UPDATE v2_node SET value = x'00'")
     with pytest.raises(schema.DamagedDatabase):
@@ -227,7 +227,7 @@ def test_keys_that_expire_at_once_go_in_the_order_of_their_paths() -> None:
     for keys in ("abc", "cba"):
         store: V2Tree[int] = V2Tree()
         for key in keys:
-            done(store, Method.PUT, f"/{key}", ttl=1)
+            done(store, V2Method.PUT, f"/{key}", ttl=1)
         store.expire(NOON_NS + SECOND_NS)
         orders.append([change.path for change in store.history.since(FIRST_INDEX + 4)])
     assert [[b"/1/a", b"/1/b", b"/1/c"]] * 2 == orders
@@ -236,7 +236,7 @@ def test_keys_that_expire_at_once_go_in_the_order_of_their_paths() -> None:
 def test_a_key_that_is_refreshed_often_takes_no_more_memory() -> None:
     store: V2Tree[int] = V2Tree()
     for second in range(5_000):
-        store.do(V2Request(Method.PUT, b"/1/a", ttl=10, time_ns=NOON_NS + second * SECOND_NS))
+        store.do(V2Request(V2Method.PUT, b"/1/a", ttl=10, time_ns=NOON_NS + second * SECOND_NS))
     assert len(store.expiry) == 1
     assert len(store.expiry._heap) < 2_000
     assert json.loads(store.statistics.text())["setsSuccess"] == 5_000
@@ -245,10 +245,10 @@ def test_a_key_that_is_refreshed_often_takes_no_more_memory() -> None:
 def test_removing_a_large_directory_tells_only_those_who_wait_for_something_that_was_there() -> None:
     store: V2Tree[str] = V2Tree()
     for number in range(3):
-        done(store, Method.PUT, f"/d/{number}")  # type: ignore[arg-type]
+        done(store, V2Method.PUT, f"/d/{number}")  # type: ignore[arg-type]
     for name, path, recursive in (("there", "/d/1", False), ("missing", "/d/9", False), ("above", "/", True)):
         store.waits.add(name, Wait(KEYS + path.rstrip("/").encode(), recursive, store.index + 1, store.index))
-    done(store, Method.DELETE, "/d", recursive=True)  # type: ignore[arg-type]
+    done(store, V2Method.DELETE, "/d", recursive=True)  # type: ignore[arg-type]
     assert {"there", "above"} == {place for place, _ in store.waits.ready(0.0)}
     assert len(store.waits) == 1
 
@@ -257,7 +257,7 @@ def test_a_wait_is_answered_after_a_while_so_that_nobody_waits_for_a_client_that
     store: V2Tree[str] = V2Tree()
     store.waits.ready(100.0)
     store.waits.add("client", Wait(b"/1/a", False, 4, 3))
-    done(store, Method.PUT, "/b")  # type: ignore[arg-type]
+    done(store, V2Method.PUT, "/b")  # type: ignore[arg-type]
     assert [] == store.waits.ready(129.0)
     ((place, event),) = store.waits.ready(130.0)
     assert ("client", "", 4) == (place, event.action, event.etcd_index)

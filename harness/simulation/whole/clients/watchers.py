@@ -9,7 +9,7 @@ from harness.simulation.whole.cluster import SimCluster
 from harness.simulation.whole.node import SimNode
 from harness.simulation.whole.plan import Visitor
 from harness.simulation.whole.system.world import MS, SECOND
-from quorate.api.calls.watches import Census, Interest, Response
+from quorate.api.calls.watches import Interest, Response, WatcherCounts
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire.watching import Form
@@ -183,5 +183,5 @@ class SimWatcher:
             self._answers.append(Told(revision, ()))
             self._next_revision = max(self._next_revision, revision + 1)
 
-    def census(self) -> Census:
-        return Census(watchers=1)
+    def census(self) -> WatcherCounts:
+        return WatcherCounts(watchers=1)

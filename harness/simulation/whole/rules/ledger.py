@@ -16,7 +16,7 @@ from quorate.consensus.raft.messages import AppendAck, Entry, HardState, Role, V
 from quorate.proto.kv_pb2 import KeyValue
 from quorate.storage.db.database import Row
 from quorate.storage.db.records import key_value_of
-from quorate.storage.service import Service
+from quorate.storage.service import StorageService
 from quorate.wire.messages import ENTRY, main_revision
 
 _NO_ROLE = (-1, None)  # no event yet in this life
@@ -209,7 +209,7 @@ class Ledger:
 
     # Storage
 
-    def watch_storage(self, node: SimNode, service: Service) -> None:
+    def watch_storage(self, node: SimNode, service: StorageService) -> None:
         """State machine safety: all members apply the same entries in the same order."""
         apply = service._apply
         marks = service.state.database.marks
@@ -239,7 +239,7 @@ class Ledger:
 
         service._apply = applied  # type: ignore[method-assign]
 
-    def _watch_leases(self, node: SimNode, service: Service) -> None:
+    def _watch_leases(self, node: SimNode, service: StorageService) -> None:
         """Each lease gets its whole TTL again after an election, because nobody can renew it without a leader."""
         lessor, marks, cluster = service.state.lessor, service.state.database.marks, node.cluster
         expire = lessor.expire

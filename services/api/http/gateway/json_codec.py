@@ -48,7 +48,7 @@ class IncompleteJson(BadJson):
     """The text ends inside a JSON value. It may be valid with more text."""
 
 
-class Decoder:
+class MessageParser:
     """Parses JSON text into messages of one type."""
 
     def __init__(self, descriptor: Descriptor) -> None:

@@ -7,7 +7,7 @@ from google.protobuf.descriptor import Descriptor, MethodDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from quorate.api.http.gateway.json_codec import Decoder, Write, encoder
+from quorate.api.http.gateway.json_codec import MessageParser, Write, encoder
 from quorate.proto.methods import METHODS
 
 PATHS: Final = {
@@ -66,7 +66,7 @@ PATHS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class GatewayRoute:
     """One path and the gRPC method that it calls."""
 
     path: str
@@ -90,18 +90,18 @@ class Route:
 class Codec:
     """Converts the requests and responses of one route."""
 
-    route: Route
-    read: Decoder
+    route: GatewayRoute
+    read: MessageParser
     response: type[Message]
     write: Write
 
     @classmethod
-    def of(cls, route: Route) -> "Codec":
-        return cls(route, Decoder(route.request), GetMessageClass(route.response), encoder(route.response))
+    def of(cls, route: GatewayRoute) -> "Codec":
+        return cls(route, MessageParser(route.request), GetMessageClass(route.response), encoder(route.response))
 
     def json(self, response: bytes) -> str:
         """Convert a response from its binary form to JSON."""
         return self.write(self.response.FromString(response))
 
 
-ROUTES: Final = {path: Route(path, method, METHODS[method]) for path, method in PATHS.items()}
+ROUTES: Final = {path: GatewayRoute(path, method, METHODS[method]) for path, method in PATHS.items()}

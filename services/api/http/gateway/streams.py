@@ -14,7 +14,7 @@ from quorate.api.calls import faults
 from quorate.api.calls.protocols import CallStream, Metadata, StreamCalls
 from quorate.api.http.asgi import Disconnected, Receive, Send, until_gone
 from quorate.api.http.gateway.answers import JSON, JSON_HEADERS, error_line
-from quorate.api.http.gateway.json_codec import BadJson, Decoder, IncompleteJson, skip_whitespace
+from quorate.api.http.gateway.json_codec import BadJson, IncompleteJson, MessageParser, skip_whitespace
 from quorate.api.http.gateway.routes import Codec
 from quorate.wire.errors import Code, EtcdError
 
@@ -53,7 +53,7 @@ class Nesting:
 class RequestReader:
     """Reads the requests from the body of one HTTP request."""
 
-    def __init__(self, decoder: Decoder, receive: Receive, request_bytes_max: int) -> None:
+    def __init__(self, decoder: MessageParser, receive: Receive, request_bytes_max: int) -> None:
         self._decoder = decoder
         self._receive = receive
         self._request_bytes_max = request_bytes_max
@@ -79,7 +79,7 @@ class RequestReader:
         except UnicodeDecodeError as error:
             raise BadJson(str(error)) from None
         self._text += piece
-        # A request that arrives octet by octet is not parsed again for each octet.
+        # A request that arrives byte by byte is not parsed again for each byte.
         if not (self._nesting.follow(piece) or not more or len(self._text) > self._request_bytes_max):
             return [], True
         requests = self._pop_complete(more)

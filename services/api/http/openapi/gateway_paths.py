@@ -8,7 +8,7 @@ from typing import Any, Final
 from google.protobuf.descriptor import Descriptor, FieldDescriptor, ServiceDescriptor
 
 from quorate.api.http.gateway.answers import FAILURE
-from quorate.api.http.gateway.routes import ROUTES, Route
+from quorate.api.http.gateway.routes import ROUTES, GatewayRoute
 from quorate.api.http.openapi.examples import REQUESTS, RESPONSES
 
 Schema = dict[str, Any]
@@ -84,7 +84,7 @@ def _name(descriptor: Descriptor | ServiceDescriptor) -> str:
     return _RENAMED.get(descriptor.name, descriptor.name)
 
 
-def _operation(route: Route) -> Schema:
+def _operation(route: GatewayRoute) -> Schema:
     service = route.descriptor.containing_service
     alias = route.path.startswith("/v3/kv/lease/")
     summary = DESCRIPTIONS[route.descriptor.full_name]
@@ -105,7 +105,7 @@ def _operation(route: Route) -> Schema:
     }
 
 
-def _stream_notes(route: Route) -> Iterator[str]:
+def _stream_notes(route: GatewayRoute) -> Iterator[str]:
     if route.descriptor.client_streaming:
         yield "The body is any number of requests one after another; it may be sent piece by piece."
     if route.descriptor.server_streaming:
@@ -115,7 +115,7 @@ def _stream_notes(route: Route) -> Iterator[str]:
         )
 
 
-def _response(route: Route) -> Schema:
+def _response(route: GatewayRoute) -> Schema:
     content = _content(route.response, RESPONSES.get(route.path))
     if not route.descriptor.server_streaming:
         return content

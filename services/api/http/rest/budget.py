@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Iterable
 from typing import Final, TypeVar
 
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.wire.errors import Code
 
 T = TypeVar("T")
@@ -33,18 +33,18 @@ def json_bytes(data: bytes) -> int:
     return 6 * len(data) - 5 * len(data.translate(None, _CONTROLS))
 
 
-def too_much(limit: str) -> Problem:
+def too_much(limit: str) -> RestError:
     """The error for a request that exceeds a limit by itself."""
     detail = f"the answer needs more than {limit}: ask for fewer keys or revisions, or for a longer prefix"
-    return Problem(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
+    return RestError(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
 
 
-def _busy(reason: str) -> Problem:
-    return Problem(429, "busy", f"{reason}: ask again in a moment", Code.RESOURCE_EXHAUSTED)
+def _busy(reason: str) -> RestError:
+    return RestError(429, "busy", f"{reason}: ask again in a moment", Code.RESOURCE_EXHAUSTED)
 
 
 async def acquire(turn: asyncio.Lock) -> None:
-    """Wait briefly for a turn. Raises Problem if it does not come."""
+    """Wait briefly for a turn. Raises RestError if it does not come."""
     try:
         async with asyncio.timeout(TURN_WAIT_S):
             await turn.acquire()
@@ -62,7 +62,7 @@ class Memory:
 
 
 class Budget:
-    """The memory and the processor time of one request. Its methods raise Problem beyond a limit."""
+    """The memory and the processor time of one request. Its methods raise RestError beyond a limit."""
 
     def __init__(self, memory: Memory) -> None:
         self.held_bytes = 0

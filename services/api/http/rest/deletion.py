@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.api.http.rest.models import Deleted, Named
 from quorate.api.http.rest.names import text_of
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.store import RestStore
 from quorate.keyfiles.writing import field_of
 from quorate.proto import rpc_pb2 as rpc
@@ -25,7 +25,7 @@ async def preview(store: RestStore, prefix: bytes) -> Deleted:
 
 
 async def delete_prefix(store: RestStore, prefix: bytes, expect: int | None) -> Deleted:
-    """Delete all keys with this prefix. Raises Problem if their number is not `expect`."""
+    """Delete all keys with this prefix. Raises RestError if their number is not `expect`."""
     delete = rpc.DeleteRangeRequest(key=prefix, range_end=prefix_end(prefix))
     if expect is None:
         await _refuse_neighbours(store, prefix)
@@ -49,7 +49,7 @@ async def delete_prefix(store: RestStore, prefix: bytes, expect: int | None) -> 
 
 
 async def _refuse_neighbours(store: RestStore, prefix: bytes) -> None:
-    """Raise Problem if the prefix is the name of a folder, and keys outside the folder begin with it too."""
+    """Raise RestError if the prefix is the name of a folder, and keys outside the folder begin with it too."""
     if prefix.endswith(b"/"):
         return
     folder = prefix + b"/"
@@ -74,10 +74,10 @@ async def _refuse_neighbours(store: RestStore, prefix: bytes) -> None:
             f"{total} keys begin with {name}, but the folder {name}/ has only {inside}: "
             f"write {name}/ for the folder, or add expect={total} to delete all"
         )
-        raise Problem(412, "neighbours", detail, count=total, folder=inside)
+        raise RestError(412, "neighbours", detail, count=total, folder=inside)
 
 
-def _another_number(prefix: bytes, expect: int, count: int | None) -> Problem:
+def _another_number(prefix: bytes, expect: int, count: int | None) -> RestError:
     now = "changed meanwhile" if count is None else f"is {count}, not {expect}"
     detail = f"the number of keys below {text_of(prefix)} {now}; nothing was deleted"
-    return Problem(412, "another-number", detail, **({} if count is None else {"count": count}))
+    return RestError(412, "another-number", detail, **({} if count is None else {"count": count}))

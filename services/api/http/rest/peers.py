@@ -35,7 +35,7 @@ class Report(BaseModel):
     db_bytes: int
 
 
-class Failure(NamedTuple):
+class PeerFailure(NamedTuple):
     """The reason why a client URL gave no report."""
 
     reason: str
@@ -51,19 +51,19 @@ async def report(config: Config, member_id: str, url: str) -> Report | None:
     return found if found.id == member_id else None
 
 
-async def examine(config: Config, url: str, token: str, is_secure: bool) -> survey.MemberAnswers | Failure:
+async def examine(config: Config, url: str, token: str, is_secure: bool) -> survey.MemberAnswers | PeerFailure:
     """The state of the member at a client URL, or the reason why it gave none.
 
     This member's certificate is never sent, because it may name a user. A token that `is_secure` stays encrypted.
     """
     if token and is_secure and not url.startswith("https://"):
-        return Failure("a login is not passed on without TLS", has_answered=False)
+        return PeerFailure("a login is not passed on without TLS", has_answered=False)
     try:
         source = _ClientPort(config, url, token)
         return await asyncio.wait_for(asyncio.to_thread(survey.read_report, source, url), EXAMINED_S)
     except (OSError, ValueError, HTTPException, survey.Foreign) as error:
         has_answered = isinstance(error, ssl.SSLError | ValueError | ConnectionResetError | BrokenPipeError)
-        return Failure(failures.explain(error), has_answered)
+        return PeerFailure(failures.explain(error), has_answered)
 
 
 class _ClientPort:

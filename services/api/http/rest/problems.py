@@ -18,7 +18,7 @@ MEDIA_TYPE: Final = "application/problem+json"
 _KINDS: Final = {error.text: error.name.lower().replace("_", "-") for error in CATALOGUE.values()}
 
 
-class Problem(CallFailed):
+class RestError(CallFailed):
     """An error with its own status and kind. `facts` become fields of the answer."""
 
     def __init__(self, status: int, kind: str, detail: str, code: int = Code.FAILED_PRECONDITION, **facts: Any) -> None:
@@ -30,7 +30,7 @@ class Problem(CallFailed):
 
 def kind_of(failed: CallFailed) -> str:
     """The name of an error's kind."""
-    if isinstance(failed, Problem):
+    if isinstance(failed, RestError):
         return failed.kind
     return _KINDS.get(failed.error.text) or failed.error.code.name.lower().replace("_", "-")
 
@@ -39,7 +39,7 @@ def answer(request: Request, error: Exception) -> Response:
     """The response for an error. Raises exceptions that are not errors of a request."""
     facts: dict[str, Any] = {}
     match error:
-        case Problem(error=cause):
+        case RestError(error=cause):
             code, text, status, kind, facts = cause.code, cause.text, error.status, error.kind, error.facts
         case CallFailed(error=cause):
             code, text, status, kind = cause.code, cause.text, cause.http_status, kind_of(error)

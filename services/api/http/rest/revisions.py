@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, NamedTuple
 from pydantic import Field, PlainValidator, TypeAdapter, WithJsonSchema
 
 from quorate.api.http.rest.names import REVISION_MAX
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.store import RestStore
 from quorate.node import times
 from quorate.proto import explore_pb2 as explore
@@ -76,7 +76,7 @@ async def find(store: RestStore, name: str, text: str, zone: tzinfo) -> Found:
 
 
 def only_revision(answer: explore.Answer, instant: datetime) -> int:
-    """The revision between the neighbours of an instant. Raises Problem if they leave more than one, or none."""
+    """The revision between the neighbours of an instant. Raises RestError if they leave more than one, or none."""
     before, after = answer.neighbours.before, answer.neighbours.after
     if before and before + 1 == after:
         return before
@@ -84,7 +84,7 @@ def only_revision(answer: explore.Answer, instant: datetime) -> int:
     if not before and after <= oldest + 1 and answer.neighbours.after_unix_s:
         begin = times.describe(datetime.fromtimestamp(answer.neighbours.after_unix_s, instant.tzinfo))
         detail = f"the history of {when} was compacted: it begins at {begin}, with revision {after}"
-        raise Problem(410, "compacted", detail, Code.OUT_OF_RANGE, compact_revision=oldest)
+        raise RestError(410, "compacted", detail, Code.OUT_OF_RANGE, compact_revision=oldest)
     if before >= after:
         first, last = after - 1, before
         kind, reason = "time-ambiguous", "a member's clock was wrong or was set back"
@@ -92,9 +92,9 @@ def only_revision(answer: explore.Answer, instant: datetime) -> int:
         first, last = max(before, oldest), after - 1
         kind, reason = "time-not-recorded", "these changes have no time (see --record-changes)"
     detail = f"{when} could be any revision from {first} to {last}, because {reason}: give a revision"
-    raise Problem(409, kind, detail, first_revision=first, last_revision=last)
+    raise RestError(409, kind, detail, first_revision=first, last_revision=last)
 
 
-def bad_time(name: str, reason: str) -> Problem:
+def bad_time(name: str, reason: str) -> RestError:
     """The error for a parameter that is no time."""
-    return Problem(400, "bad-parameter", f"{name}: {reason}", Code.INVALID_ARGUMENT)
+    return RestError(400, "bad-parameter", f"{name}: {reason}", Code.INVALID_ARGUMENT)

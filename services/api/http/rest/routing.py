@@ -1,6 +1,6 @@
 """The rules of all routes below /v1, so that no route has to remember them.
 
-`Requests` runs before routing: it opens the budget, serves HEAD, and keeps encoded characters out of the route's way.
+`RestMiddleware` runs before routing: it opens the budget, serves HEAD, and hides encoded characters from the route.
 `TypedRoute` runs around each route: it checks parameters, the body, and conditional headers, and it writes
 large answers item by item.
 """
@@ -26,7 +26,7 @@ from quorate.api.http.origins import GUARDED
 from quorate.api.http.rest import json_text, models, problems
 from quorate.api.http.rest.budget import PAUSE_S, SMALL_BYTES, Budget, Memory
 from quorate.api.http.rest.conditions import ANY, WEAK, Conditions
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.store import RestStore, Services
 from quorate.wire.errors import CallFailed, Code
 
@@ -39,7 +39,7 @@ PIECE_BYTES: Final = 256 * 1024  # of an answer; its memory counts until the cli
 PIECE_S: Final = 60.0
 
 
-class Requests:
+class RestMiddleware:
     """ASGI middleware for the requests below /v1."""
 
     def __init__(self, app: App, value_bytes_max: int) -> None:
@@ -126,7 +126,7 @@ async def _file_body() -> None:
 FILE_BODY: Final = (*LARGE_BODY, Depends(_file_body))  # `dependencies` of a route whose body is a file of keys
 
 
-def precondition_failed(conditions: Conditions, tag: str | None, exists: bool = True) -> Problem:
+def precondition_failed(conditions: Conditions, tag: str | None, exists: bool = True) -> RestError:
     """The error for conditions that are false for a resource with this tag."""
     if not exists:
         reason = "If-Match asks that the key exists"
@@ -138,7 +138,7 @@ def precondition_failed(conditions: Conditions, tag: str | None, exists: bool = 
         reason = "If-None-Match asks that the key does not exist"
     else:
         reason = f"If-None-Match asks for another ETag than {tag}"
-    return Problem(412, "precondition-failed", f"{reason}; that does not hold")
+    return RestError(412, "precondition-failed", f"{reason}; that does not hold")
 
 
 class TypedRoute(APIRoute):
@@ -177,7 +177,7 @@ class TypedRoute(APIRoute):
                 return await answer(await _with_body(request, self.body_field is not None, is_large, is_file))
             except HTTPException as error:  # FastAPI cannot convert the body, such as a number with thousands of digits
                 detail = f"the JSON cannot be read: {error.__cause__ or error.detail}"
-                raise Problem(400, "bad-parameter", detail, Code.INVALID_ARGUMENT) from None
+                raise RestError(400, "bad-parameter", detail, Code.INVALID_ARGUMENT) from None
 
         return handle
 
@@ -253,7 +253,7 @@ def _check_untagged(conditions: Conditions, method: str) -> None:
     fails_match = conditions.fails_match(None) if method == "DELETE" else conditions.match is not None
     if fails_match or conditions.fails_none_match(None):
         detail = "only single keys have an ETag: nothing was changed; send this request without the condition"
-        raise Problem(412, "precondition-failed", detail)
+        raise RestError(412, "precondition-failed", detail)
 
 
 async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: bool) -> Request:
@@ -280,7 +280,7 @@ async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: b
         detail = f"value is too large: a body may have {bytes_max} bytes {scope}"
         if is_file:
             detail = f"the file is too large: it may have {bytes_max} bytes here; `quoratectl import` has no limit"
-        raise Problem(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
+        raise RestError(413, "value-too-large", detail, Code.RESOURCE_EXHAUSTED) from None
     if request.method == "DELETE" and (b":" in body or b"=" in body):  # such as {"dry_run": true} or expect=3
         raise CallFailed.of(
             Code.INVALID_ARGUMENT, "DELETE has no body: give parameters in the query; nothing was deleted"
@@ -308,9 +308,9 @@ async def check_json(body: bytes, store: RestStore) -> None:
     try:
         json_text.check(body, max(ITEMS_MIN, ITEMS_PER_OPERATION * store.services.txn_ops_max))
     except json_text.TooComplex as error:
-        raise Problem(413, "too-complex", f"the JSON has {error}", Code.RESOURCE_EXHAUSTED) from None
+        raise RestError(413, "too-complex", f"the JSON has {error}", Code.RESOURCE_EXHAUSTED) from None
     except ValueError as error:
-        raise Problem(400, "bad-parameter", f"the body is no JSON: {error}", Code.INVALID_ARGUMENT) from None
+        raise RestError(400, "bad-parameter", f"the body is no JSON: {error}", Code.INVALID_ARGUMENT) from None
     if is_large:
         await asyncio.sleep(PAUSE_S)  # the route parses it again
 

@@ -20,7 +20,7 @@ from quorate.api.http.origins import certified_name
 from quorate.api.http.rest.budget import PAGE_BYTES, REST_S_MAX, Budget, acquire, json_bytes, too_much
 from quorate.api.http.rest.explorer import Way
 from quorate.api.http.rest.models import moment
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.node.settings.config import Config
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
@@ -46,7 +46,7 @@ RESUMABLE: Final = frozenset({"past_tree", "usage"})  # their routes handle an i
 TXN_BYTES_MAX: Final = 1_000_000  # of values in one transaction: below etcd's limit of a request
 
 
-class Explorer(Protocol):
+class StorageQueries(Protocol):
     """Queries to this node's storage process that etcd's API does not have."""
 
     async def query(
@@ -71,7 +71,7 @@ class Services:
     calls: Calls
     node: NodeView
     value_bytes_max: int
-    explorer: Explorer = field(default_factory=NoExplorer)
+    explorer: StorageQueries = field(default_factory=NoExplorer)
     txn_ops_max: int = 128
     console: str = "on"  # or "read-only", or "off"
     run_path: Path | None = None  # directory with the sockets of the node's processes
@@ -100,10 +100,10 @@ class RestStore:
         self._is_browser = "origin" in request.headers  # sent with every request that may change something
 
     def check_writing(self) -> None:
-        """Raise Problem for a browser if --console permits only reads."""
+        """Raise RestError for a browser if --console permits only reads."""
         if self._is_browser and self.services.console != "on":
             detail = "this member lets browsers read only (--console); use quoratectl or curl to write"
-            raise Problem(403, "read-only", detail, Code.PERMISSION_DENIED)
+            raise RestError(403, "read-only", detail, Code.PERMISSION_DENIED)
 
     async def check_login(self) -> None:
         """Raise CallFailed for a caller who is not signed in, before expensive work. Each call is checked too."""
@@ -236,7 +236,7 @@ class RestStore:
                     "the storage process of this member is older than its api process and does not know this "
                     "question: restart storage, or ask another member"
                 )
-                raise Problem(503, "storage-too-old", detail, Code.UNAVAILABLE) from None
+                raise RestError(503, "storage-too-old", detail, Code.UNAVAILABLE) from None
             if failed.error.text == errors.COMPACTED.text:
                 raise await self.compacted() from None
             raise
@@ -259,12 +259,12 @@ class RestStore:
             found |= {version.revision: moment(version) for version in answer.versions}
         return found
 
-    async def compacted(self) -> Problem:
+    async def compacted(self) -> RestError:
         """The error for a request whose revision was compacted."""
         answer = await self.explore(rights=explore.Rights())
         oldest = max(1, answer.compact_revision)
         detail = f"history before revision {oldest} was compacted"
-        return Problem(410, "compacted", detail, Code.OUT_OF_RANGE, compact_revision=oldest)
+        return RestError(410, "compacted", detail, Code.OUT_OF_RANGE, compact_revision=oldest)
 
     @asynccontextmanager
     async def alone(self, turn: asyncio.Lock) -> AsyncIterator[None]:

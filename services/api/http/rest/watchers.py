@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Final, Self
 
 from quorate.api.calls.protocols import CallStream
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.store import RestStore
 from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
@@ -187,7 +187,7 @@ def ended(response: rpc.WatchResponse) -> CallFailed:
     if response.compact_revision:
         detail = f"changes before revision {response.compact_revision} were compacted: read anew"
         facts = {"compact_revision": response.compact_revision}
-        return Problem(410, errors.COMPACTED.name.lower(), detail, Code.OUT_OF_RANGE, **facts)
+        return RestError(410, errors.COMPACTED.name.lower(), detail, Code.OUT_OF_RANGE, **facts)
     for error in errors.CATALOGUE.values():
         if response.cancel_reason in (error.text, error.go_text):
             return CallFailed(error)

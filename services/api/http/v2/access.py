@@ -15,7 +15,7 @@ BASIC: Final = "basic "
 READING: Final = ("GET", "HEAD")
 
 
-class Access:
+class V2Access:
     """Everybody may do everything until the users are enabled. The methods raise V2Error if the store fails."""
 
     def __init__(self, users: Users) -> None:

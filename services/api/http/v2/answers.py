@@ -13,7 +13,7 @@ PLAIN: Final[Header] = (b"content-type", b"text/plain; charset=utf-8")
 
 
 class V2HttpRequest(NamedTuple):
-    """A request whose path is clean and decoded. Undecodable octets in it are surrogates."""
+    """A request whose path is clean and decoded. Undecodable bytes in it are surrogates."""
 
     method: str
     path: str

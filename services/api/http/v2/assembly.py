@@ -10,12 +10,12 @@ from quorate.api.calls.dispatch import CallLimits, NodeCalls
 from quorate.api.calls.ring import Ring
 from quorate.api.calls.this_node import ThisNode
 from quorate.api.credentials.passwords import Passwords
-from quorate.api.http.v2.access import Access
+from quorate.api.http.v2.access import V2Access
 from quorate.api.http.v2.answers import GuardedPage, Page
 from quorate.api.http.v2.auth import AuthPages
 from quorate.api.http.v2.emulation import StoreOverV3
 from quorate.api.http.v2.keys import KeysApp
-from quorate.api.http.v2.members import Members
+from quorate.api.http.v2.members import MemberPages
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
 from quorate.api.http.v2.store_client import V2Store
@@ -35,8 +35,8 @@ def make_v2(config: Config, ring: Ring, calls: NodeCalls, node: ThisNode) -> V2A
     calls.when_stopping.append(store.is_stopping.set)
     member = ThisMember(ring, node, config.name)
     users = Users(store.do, Passwords(BCRYPT_COST))
-    access = Access(users)
-    members = Members(member, calls, access)
+    access = V2Access(users)
+    members = MemberPages(member, calls, access)
     auth = AuthPages(users, access)
     stats = Stats(member, store.stats)
     pages: dict[str, Page] = {
@@ -64,7 +64,7 @@ async def is_open(config: Config, ring: Ring, calls: NodeCalls) -> bool:
         return False
     users = Users(_store(config, ring, calls).do, Passwords(BCRYPT_COST))
     try:
-        return await Access(users).may("PUT", "/key", False, "", "")
+        return await V2Access(users).may("PUT", "/key", False, "", "")
     except V2Error as error:
         raise CallFailed.of(Code.UNAVAILABLE, str(error)) from error
 

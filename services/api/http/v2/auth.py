@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
-from quorate.api.http.v2.access import Access
+from quorate.api.http.v2.access import V2Access
 from quorate.api.http.v2.answers import JSON, Answer, V2HttpRequest, V2Refused, document, wrong_method
 from quorate.api.http.v2.rights import User, V2Role
 from quorate.api.http.v2.users import Users
@@ -22,7 +22,7 @@ T = TypeVar("T", V2Role, User)
 class AuthPages:
     """The pages below /v2/auth."""
 
-    def __init__(self, users: Users, access: Access) -> None:
+    def __init__(self, users: Users, access: V2Access) -> None:
         self._users = users
         self._access = access
 

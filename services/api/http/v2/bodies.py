@@ -11,7 +11,7 @@ from typing import Any, Final, NoReturn
 _BLANK: Final = " \t\r\n"
 
 
-class Fields:
+class BodyFields:
     """The fields of a JSON object. Each method raises ValueError if the field has another type."""
 
     def __init__(self, fields: dict[str, Any]) -> None:
@@ -34,14 +34,14 @@ class Fields:
             raise ValueError(f"{name} must be a list of strings")
         return [word or "" for word in value]
 
-    def fields(self, name: str) -> Fields | None:
+    def fields(self, name: str) -> BodyFields | None:
         value = self._fields.get(name.lower())
-        if value is not None and not isinstance(value, Fields):
+        if value is not None and not isinstance(value, BodyFields):
             raise ValueError(f"{name} must be an object")
         return value
 
 
-def read(body: bytes) -> Fields:
+def read(body: bytes) -> BodyFields:
     """Read the first document of a body. Raises ValueError if it is not an object."""
     text = body.decode(errors="replace").lstrip(_BLANK)
     try:
@@ -49,14 +49,14 @@ def read(body: bytes) -> Fields:
     except RecursionError:
         raise ValueError("the JSON document is nested too deeply") from None
     if value is None:
-        return Fields({})
-    if not isinstance(value, Fields):
+        return BodyFields({})
+    if not isinstance(value, BodyFields):
         raise ValueError("the body must be a JSON object")
     return value
 
 
-def _object(pairs: list[tuple[str, Any]]) -> Fields:
-    return Fields({name.lower(): value for name, value in pairs})
+def _object(pairs: list[tuple[str, Any]]) -> BodyFields:
+    return BodyFields({name.lower(): value for name, value in pairs})
 
 
 def _no_number(word: str) -> NoReturn:

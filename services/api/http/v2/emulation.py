@@ -18,7 +18,7 @@ from quorate.proto import kv_pb2
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import go_json, v2
 from quorate.wire.errors import CallFailed, EtcdError
-from quorate.wire.v2 import Ecode, Event, Method, V2Error, Wait
+from quorate.wire.v2 import Ecode, Event, V2Error, V2Method, Wait
 
 TRIES: Final = 20
 DEPTH_MAX: Final = 63  # of directories that are removed with everything in them, as in etcd
@@ -38,14 +38,14 @@ class StoreOverV3:
     async def do(self, request: v2.V2Request) -> Event:
         """Carry out a request. Raises V2Error."""
         request = request._replace(path=b"/" + b"/".join(name for name in request.path.split(b"/") if name))
-        if request.method in (Method.GET, Method.QGET):
+        if request.method in (V2Method.GET, V2Method.QGET):
             return await self._get(request)
         if request.ttl is not None or request.refresh:
             raise V2Error(Ecode.RAFT_INTERNAL, NO_TTL)
-        if request.path == v2.KEYS and request.method is not Method.POST:
+        if request.path == v2.KEYS and request.method is not V2Method.POST:
             raise V2Error(Ecode.ROOT_READ_ONLY, b"/")
         for _ in range(TRIES):
-            event = await (self._delete(request) if request.method is Method.DELETE else self._put(request))
+            event = await (self._delete(request) if request.method is V2Method.DELETE else self._put(request))
             if event is not None:
                 return event
         raise V2Error(Ecode.RAFT_INTERNAL, b"other clients changed the same keys all the time")
@@ -149,13 +149,13 @@ class StoreOverV3:
         """None if something changed meanwhile."""
         path = request.path
         above = [b"/".join(path.split(b"/")[:length]) for length in range(3, path.count(b"/") + 1)]
-        if request.method is Method.POST and path != v2.KEYS:
+        if request.method is V2Method.POST and path != v2.KEYS:
             above.append(path)
         read = [self._key(each) + end for each in (*above, path) for end in (b"", b"/")]
-        if request.method is Method.POST:
+        if request.method is V2Method.POST:
             read.append(self._action_key)  # so that the number is that of this write
         seen, header = await self._read_keys(read)
-        if request.method is Method.POST:
+        if request.method is V2Method.POST:
             path += b"/%020d" % header.revision
         for each in above:
             if self._key(each) in seen:
@@ -188,7 +188,7 @@ class StoreOverV3:
         action = "delete"
         if request.prev_index or request.prev_value:
             action = _action(
-                request._replace(method=Method.PUT, prev_exist=None), path, seen.get(key), key not in seen, header
+                request._replace(method=V2Method.PUT, prev_exist=None), path, seen.get(key), key not in seen, header
             )
             action = action.replace("Swap", "Delete")
         elif key not in seen:
@@ -252,7 +252,7 @@ def _action(
     request: v2.V2Request, path: bytes, old: KeyValue | None, is_directory: bool, header: rpc.ResponseHeader
 ) -> str:
     """The action of a PUT or POST. Raises V2Error if its conditions do not hold."""
-    if request.method is Method.POST or request.prev_exist is False:
+    if request.method is V2Method.POST or request.prev_exist is False:
         if old is not None or is_directory:
             raise _error(Ecode.NODE_EXIST, path, header)
         return "create"

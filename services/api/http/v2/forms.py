@@ -19,7 +19,7 @@ _TRUE: Final = (b"1", b"t", b"T", b"TRUE", b"true", b"True")  # strconv.ParseBoo
 _FALSE: Final = (b"0", b"f", b"F", b"FALSE", b"false", b"False")
 
 
-class Form:
+class Parameters:
     """The first value of each parameter counts. The readers raise V2Error for a value of the wrong kind."""
 
     def __init__(self, values: dict[bytes, bytes]) -> None:
@@ -48,13 +48,13 @@ class Form:
         return int(value)
 
 
-def form_of(method: str, headers: Iterable[Header], body: bytes, query: bytes) -> Form:
+def form_of(method: str, headers: Iterable[Header], body: bytes, query: bytes) -> Parameters:
     """The form of a request. Raises V2Error if a part of it cannot be decoded."""
     values: dict[bytes, bytes] = {}
     if method in METHODS_WITH_FORM and _media_type(headers) == FORM:
         _parse(body, values)
     _parse(query, values)
-    return Form(values)
+    return Parameters(values)
 
 
 def _media_type(headers: Iterable[Header]) -> bytes:

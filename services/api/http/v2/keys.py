@@ -19,17 +19,17 @@ from quorate.api.http.asgi import (
     until_gone,
 )
 from quorate.api.http.v2 import answers
-from quorate.api.http.v2.access import Access
+from quorate.api.http.v2.access import V2Access
 from quorate.api.http.v2.answers import JSON
-from quorate.api.http.v2.forms import METHODS_WITH_FORM, Form, form_of
+from quorate.api.http.v2.forms import METHODS_WITH_FORM, Parameters, form_of
 from quorate.api.http.v2.paths import KEYS as PREFIX
 from quorate.api.http.v2.paths import decoded_path
-from quorate.wire.v2 import KEYS, Ecode, Event, Method, V2Error, V2Request, Wait
+from quorate.wire.v2 import KEYS, Ecode, Event, V2Error, V2Method, V2Request, Wait
 
 METHODS: Final = ("HEAD", "GET", "PUT", "POST", "DELETE")
 FORM_BYTES_MAX: Final = 10 << 20  # Go's limit of a form
 
-_WRITES: Final = {"PUT": Method.PUT, "POST": Method.POST, "DELETE": Method.DELETE}
+_WRITES: Final = {"PUT": V2Method.PUT, "POST": V2Method.POST, "DELETE": V2Method.DELETE}
 _WITHOUT_VALUE: Final = ("set", "compareAndSwap", "create", "update")  # what noValueOnSuccess concerns
 
 
@@ -46,7 +46,7 @@ class V2Calls(Protocol):
 class KeysApp:
     """The ASGI application for /v2/keys and everything below it."""
 
-    def __init__(self, store: V2Calls, access: Access, cluster_id: Callable[[], int]) -> None:
+    def __init__(self, store: V2Calls, access: V2Access, cluster_id: Callable[[], int]) -> None:
         self._store = store
         self._access = access
         self._cluster_id = cluster_id
@@ -116,7 +116,7 @@ class KeysApp:
             answer.cancel()
 
 
-async def _form(scope: Scope, receive: Receive) -> Form:
+async def _form(scope: Scope, receive: Receive) -> Parameters:
     """The parameters of a request. Raises V2Error if they cannot be read."""
     body = b""
     if scope["method"] in METHODS_WITH_FORM:
@@ -129,7 +129,7 @@ async def _form(scope: Scope, receive: Receive) -> Form:
     return form_of(scope["method"], scope["headers"], body, scope["query_string"])
 
 
-def _request(method: str, path: bytes, form: Form) -> tuple[V2Request, Wait | None]:
+def _request(method: str, path: bytes, form: Parameters) -> tuple[V2Request, Wait | None]:
     """The request of a form, checked in etcd's order. The Wait is there if the client waits for events."""
     prev_index = form.number(b"prevIndex", Ecode.INDEX_NAN)
     wait_index = form.number(b"waitIndex", Ecode.INDEX_NAN)
@@ -149,7 +149,7 @@ def _request(method: str, path: bytes, form: Form) -> tuple[V2Request, Wait | No
     if refresh and ttl is None:
         raise V2Error(Ecode.REFRESH_TTL_REQUIRED, b"No TTL value set")
     request = V2Request(
-        _WRITES.get(method) or (Method.QGET if has_quorum and method == "GET" else Method.GET),
+        _WRITES.get(method) or (V2Method.QGET if has_quorum and method == "GET" else V2Method.GET),
         KEYS + path.rstrip(b"/"),
         form.text(b"value"),
         is_dir=is_dir,

@@ -6,7 +6,7 @@ from typing import Any, Final, Protocol
 
 from quorate.api.calls.protocols import NO_METADATA, UnaryCalls, call
 from quorate.api.http.v2 import bodies
-from quorate.api.http.v2.access import Access
+from quorate.api.http.v2.access import V2Access
 from quorate.api.http.v2.answers import INTERNAL, PLAIN, Answer, V2HttpRequest, V2Refused, document, wrong_method
 from quorate.node.settings.flags import read_urls
 from quorate.proto import rpc_pb2 as rpc
@@ -36,10 +36,10 @@ class ClusterView(Protocol):
         """Whether the cluster once had this member. Raises CallFailed."""
 
 
-class Members:
+class MemberPages:
     """Answers both pages. Changes are calls of etcd's v3 API, and need its rights while its authentication is on."""
 
-    def __init__(self, cluster: ClusterView, calls: UnaryCalls, access: Access) -> None:
+    def __init__(self, cluster: ClusterView, calls: UnaryCalls, access: V2Access) -> None:
         self._access = access
         self._cluster = cluster
         self._calls = calls

@@ -102,7 +102,7 @@ async def _outcome(answering: Awaitable[T], request: V2HttpRequest) -> T | Answe
 
 
 def decoded_path(scope: Scope) -> str:
-    """The path of a request. Octets that are not UTF-8 become surrogates."""
+    """The path of a request. Bytes that are not UTF-8 become surrogates."""
     return unquote_to_bytes(_raw_path(scope)).decode(errors="surrogateescape")
 
 

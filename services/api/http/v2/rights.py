@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from quorate.api.http.v2.answers import V2Refused
-from quorate.api.http.v2.bodies import Fields, read
+from quorate.api.http.v2.bodies import BodyFields, read
 
 ROOT: Final = "root"  # the name of a user and of its role
 GUEST: Final = "guest"  # the role of clients without a name
@@ -27,7 +27,7 @@ class Permissions:
     write: Names = None
 
     @classmethod
-    def of(cls, fields: Fields | None) -> Permissions | None:
+    def of(cls, fields: BodyFields | None) -> Permissions | None:
         """Raises ValueError."""
         if fields is None:
             return None

@@ -38,7 +38,7 @@ class V2Store:
         if request.path.count(b"/") > DEPTH_MAX:
             raise v2.V2Error(v2.Ecode.INVALID_FIELD, b"a key has at most %d parts" % (DEPTH_MAX - 1))
         ring = self._ring
-        lane = {v2.Method.GET: ring.local, v2.Method.QGET: ring.reads}.get(request.method, ring.writes)
+        lane = {v2.V2Method.GET: ring.local, v2.V2Method.QGET: ring.reads}.get(request.method, ring.writes)
         return v2.unpack_answer(await self._call(lane, Op.V2, request._replace(time_ns=system.clock.time_ns()).pack()))
 
     async def wait(self, wait: v2.Wait) -> v2.Event:

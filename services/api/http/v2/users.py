@@ -12,13 +12,13 @@ from quorate.api.http.v2.answers import V2Refused
 from quorate.api.http.v2.rights import GUEST, GUEST_ROLE, ROOT, ROOT_ROLE, User, V2Role
 from quorate.wire import go_json
 from quorate.wire.errors import CallFailed
-from quorate.wire.v2 import SECURITY, Ecode, Event, Method, V2Error, V2Request
+from quorate.wire.v2 import SECURITY, Ecode, Event, V2Error, V2Method, V2Request
 
 Do = Callable[[V2Request], Awaitable[Event]]
 DIRECTORIES: Final = (b"", b"/users", b"/roles")
 
 
-class Passwords(Protocol):
+class PasswordHasher(Protocol):
     """The slow part; see `calls.passwords`."""
 
     async def hash(self, password: str) -> bytes:
@@ -31,7 +31,7 @@ class Passwords(Protocol):
 class Users:
     """Every method raises V2Error if the store fails, and V2Refused for what etcd refuses."""
 
-    def __init__(self, do: Do, passwords: Passwords) -> None:
+    def __init__(self, do: Do, passwords: PasswordHasher) -> None:
         self._do = do
         self._passwords = passwords
         self._has_directories = False
@@ -160,7 +160,7 @@ class Users:
     async def _read(self, path: bytes, is_current: bool = False) -> str | None:
         """The value at a path; None if there is none."""
         try:
-            event = await self._do(V2Request(Method.QGET if is_current else Method.GET, SECURITY + path))
+            event = await self._do(V2Request(V2Method.QGET if is_current else V2Method.GET, SECURITY + path))
         except V2Error as error:
             if error.code == Ecode.KEY_NOT_FOUND:
                 return None
@@ -169,7 +169,7 @@ class Users:
 
     async def _names(self, path: bytes) -> list[str]:
         try:
-            event = await self._do(V2Request(Method.GET, SECURITY + path))
+            event = await self._do(V2Request(V2Method.GET, SECURITY + path))
         except V2Error as error:
             if error.code == Ecode.KEY_NOT_FOUND:
                 return []
@@ -179,12 +179,12 @@ class Users:
     async def _write(self, path: bytes, value: Any, exists: bool) -> None:
         await self._ensure_directories()
         text = go_json.dumps(value).encode()
-        await self._do(V2Request(Method.PUT, SECURITY + path, text, prev_exist=exists))
+        await self._do(V2Request(V2Method.PUT, SECURITY + path, text, prev_exist=exists))
 
     async def _delete(self, path: bytes, missing: str) -> None:
         await self._ensure_directories()
         try:
-            await self._do(V2Request(Method.DELETE, SECURITY + path, prev_exist=True))
+            await self._do(V2Request(V2Method.DELETE, SECURITY + path, prev_exist=True))
         except V2Error as error:
             if error.code == Ecode.KEY_NOT_FOUND:
                 raise V2Refused(404, missing) from None
@@ -193,8 +193,8 @@ class Users:
     async def _ensure_directories(self) -> None:
         if self._has_directories:
             return
-        wanted = [V2Request(Method.PUT, SECURITY + path, is_dir=True, prev_exist=False) for path in DIRECTORIES]
-        for request in (*wanted, V2Request(Method.PUT, SECURITY + b"/enabled", b"false", prev_exist=False)):
+        wanted = [V2Request(V2Method.PUT, SECURITY + path, is_dir=True, prev_exist=False) for path in DIRECTORIES]
+        for request in (*wanted, V2Request(V2Method.PUT, SECURITY + b"/enabled", b"false", prev_exist=False)):
             try:
                 await self._do(request)
             except V2Error as error:

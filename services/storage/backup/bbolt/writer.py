@@ -85,7 +85,7 @@ def leaves(sizes: Iterable[tuple[int, int]]) -> Iterator[PageNode]:
     yield PageNode(count, _pages(total), first)
 
 
-class File:
+class NewBboltFile:
     """A bbolt file with these buckets. It can be written once."""
 
     def __init__(self, buckets: Iterable[Bucket]) -> None:

@@ -13,7 +13,7 @@ from google.protobuf.message_factory import GetMessageClass
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.api.http.gateway.json_codec import PIECE_BYTES, PIECE_ITEMS, BadJson, Decoder, encoder, pieces
+from quorate.api.http.gateway.json_codec import PIECE_BYTES, PIECE_ITEMS, BadJson, MessageParser, encoder, pieces
 from quorate.api.http.gateway.routes import ROUTES
 from quorate.proto import kv_pb2, rpc_pb2
 
@@ -84,13 +84,13 @@ def test_written_json_is_equivalent_to_protobufs_own(message: Message) -> None:
 @given(any_message(), st.booleans())
 def test_json_written_by_protobuf_can_be_read(message: Message, proto_names: bool) -> None:
     text = json_format.MessageToJson(message, preserving_proto_field_name=proto_names)
-    assert message == Decoder(descriptor_of(message)).message(text.encode())
+    assert message == MessageParser(descriptor_of(message)).message(text.encode())
 
 
 @settings(max_examples=300, deadline=None)
 @given(any_message())
 def test_written_json_can_be_read_again(message: Message) -> None:
-    assert message == Decoder(descriptor_of(message)).message(encoder(descriptor_of(message))(message).encode())
+    assert message == MessageParser(descriptor_of(message)).message(encoder(descriptor_of(message))(message).encode())
 
 
 @settings(max_examples=300, deadline=None)
@@ -111,8 +111,8 @@ def test_a_long_list_comes_in_several_pieces(value_bytes: int, items: int) -> No
 
 
 def says_the_same_when_written_again(descriptor: Descriptor, text: bytes) -> None:
-    message = Decoder(descriptor).message(text)
-    assert message == Decoder(descriptor).message(encoder(descriptor)(message).encode())
+    message = MessageParser(descriptor).message(text)
+    assert message == MessageParser(descriptor).message(encoder(descriptor)(message).encode())
 
 
 @settings(max_examples=300, deadline=None)
@@ -141,7 +141,7 @@ def test_any_json_is_a_message_or_bad_json(value: Any) -> None:
 
 
 def put(text: str) -> rpc_pb2.PutRequest:
-    message = Decoder(rpc_pb2.PutRequest.DESCRIPTOR).message(text.encode())
+    message = MessageParser(rpc_pb2.PutRequest.DESCRIPTOR).message(text.encode())
     assert isinstance(message, rpc_pb2.PutRequest)
     return message
 
@@ -229,30 +229,30 @@ def test_json_other_than_an_object_is_rejected(text: str) -> None:
 
 def test_text_that_is_not_utf8_is_refused() -> None:
     with pytest.raises(BadJson):
-        Decoder(rpc_pb2.PutRequest.DESCRIPTOR).message(b'{"x":"\xff"}')
+        MessageParser(rpc_pb2.PutRequest.DESCRIPTOR).message(b'{"x":"\xff"}')
     with pytest.raises(BadJson):
-        Decoder(rpc_pb2.AuthUserAddRequest.DESCRIPTOR).message(b'{"name":"\\ud800"}')
+        MessageParser(rpc_pb2.AuthUserAddRequest.DESCRIPTOR).message(b'{"name":"\\ud800"}')
 
 
 def test_enums_are_read_by_name_and_number() -> None:
-    decoder = Decoder(rpc_pb2.RangeRequest.DESCRIPTOR)
+    decoder = MessageParser(rpc_pb2.RangeRequest.DESCRIPTOR)
     for order in ('"DESCEND"', "2", "2.0"):
         assert decoder.message(f'{{"sort_order":{order}}}'.encode()) == rpc_pb2.RangeRequest(
             sort_order=rpc_pb2.RangeRequest.DESCEND
         )
-    filters = Decoder(rpc_pb2.WatchCreateRequest.DESCRIPTOR).message(b'{"filters":["NODELETE",0]}')
+    filters = MessageParser(rpc_pb2.WatchCreateRequest.DESCRIPTOR).message(b'{"filters":["NODELETE",0]}')
     assert isinstance(filters, rpc_pb2.WatchCreateRequest)
     assert list(filters.filters) == [1, 0]
 
 
 def test_an_enum_name_that_does_not_exist_is_ignored_as_by_etcd() -> None:
-    assert Decoder(rpc_pb2.RangeRequest.DESCRIPTOR).message(b'{"sort_order":"descend"}') == rpc_pb2.RangeRequest()
-    filters = Decoder(rpc_pb2.WatchCreateRequest.DESCRIPTOR).message(b'{"filters":["NOTHING","NODELETE"]}')
+    assert MessageParser(rpc_pb2.RangeRequest.DESCRIPTOR).message(b'{"sort_order":"descend"}') == rpc_pb2.RangeRequest()
+    filters = MessageParser(rpc_pb2.WatchCreateRequest.DESCRIPTOR).message(b'{"filters":["NOTHING","NODELETE"]}')
     assert filters == rpc_pb2.WatchCreateRequest(filters=[rpc_pb2.WatchCreateRequest.NODELETE])
 
 
 def test_two_members_of_one_oneof_are_refused() -> None:
-    decoder = Decoder(rpc_pb2.Compare.DESCRIPTOR)
+    decoder = MessageParser(rpc_pb2.Compare.DESCRIPTOR)
     with pytest.raises(BadJson, match="oneof target_union"):
         decoder.message(b'{"version":"1","lease":"2"}')
     assert decoder.message(b'{"version":"0","lease":null}') == rpc_pb2.Compare(version=0)
@@ -263,7 +263,7 @@ def nested_txn(depth: int) -> bytes:
 
 
 def test_nesting_is_bounded_where_protobuf_bounds_it() -> None:
-    decoder = Decoder(rpc_pb2.TxnRequest.DESCRIPTOR)
+    decoder = MessageParser(rpc_pb2.TxnRequest.DESCRIPTOR)
     rpc_pb2.TxnRequest.FromString(decoder.message(nested_txn(49)).SerializeToString())
     for depth in (50, 60, 1000, 100_000):
         with pytest.raises(BadJson, match="nested too deeply"):

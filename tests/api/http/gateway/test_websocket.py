@@ -22,10 +22,10 @@ class Socket:
     def __init__(self, calls: FakeCalls, path: str, **scope: Any) -> None:
         self._to_app: asyncio.Queue[Message] = asyncio.Queue()
         self._from_app: asyncio.Queue[Message] = asyncio.Queue()
-        door = Front(Gateway(calls, 1000), pages, host_whitelist=["localhost"])
+        api = Front(Gateway(calls, 1000), pages, host_whitelist=["localhost"])
         full = {"type": "websocket", "path": path, "scheme": "ws", "headers": [(b"host", b"localhost:2379")], **scope}
         self._to_app.put_nowait({"type": "websocket.connect"})
-        self._task = asyncio.ensure_future(door(full, self._to_app.get, self._from_app.put))
+        self._task = asyncio.ensure_future(api(full, self._to_app.get, self._from_app.put))
 
     def send(self, text: str) -> None:
         self._to_app.put_nowait({"type": "websocket.receive", "text": text})

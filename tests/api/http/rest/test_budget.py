@@ -10,7 +10,7 @@ from harness.deadlines import until
 from quorate.api.http.rest import budget
 from quorate.api.http.rest.budget import MIB, Budget, Memory
 from quorate.api.http.rest.models import Pair
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.routes.transactions import Outcome, Result
 from quorate.api.http.rest.routing import paced_json
 from quorate.api.http.rest.store import RestStore, Services
@@ -23,9 +23,9 @@ def test_large_requests_share_a_limit_and_small_ones_always_pass():
     large = [Budget(memory) for _ in range(4)]
     for each in large:
         each.charge(32 * MIB)
-    with pytest.raises(Problem, match="more than 32 MiB"):
+    with pytest.raises(RestError, match="more than 32 MiB"):
         large[0].charge(1)
-    with pytest.raises(Problem, match="hold the 128 MiB"):
+    with pytest.raises(RestError, match="hold the 128 MiB"):
         Budget(memory).charge(MIB)
     Budget(memory).charge(1000)
     large[0].renew()
@@ -62,7 +62,7 @@ def test_an_answer_that_is_written_with_pauses_is_the_same(exclude_none):
 
 async def test_endless_work_is_ended(monkeypatch):
     monkeypatch.setattr(budget, "WORK_S_MAX", 0.01)
-    with pytest.raises(Problem, match=r"0\.01 s of processor time"):
+    with pytest.raises(RestError, match=r"0\.01 s of processor time"):
         async for _ in Budget(Memory(0)).paced(range(10**7)):
             pass
 
@@ -89,7 +89,7 @@ async def test_a_turn_lasts_until_storage_has_answered_even_if_the_client_leaves
     first = asyncio.ensure_future(hot())
     await until(lambda: asked)
     first.cancel()
-    with pytest.raises(Problem, match="still running"):
+    with pytest.raises(RestError, match="still running"):
         await hot()
     answered.set()
     await until(lambda: not services.turns["scan"].locked())

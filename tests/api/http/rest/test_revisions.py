@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.revisions import only_revision
 from quorate.proto import explore_pb2 as explore
 from quorate.proto import rpc_pb2 as rpc
@@ -25,11 +25,11 @@ def member(tmp_path):
 
 
 def revision_at(member, unix_s):
-    """The revision, or the Problem."""
+    """The revision, or the RestError."""
     answer = ask(member, revision_at=explore.RevisionAt(unix_s=unix_s))
     try:
         return only_revision(answer, datetime.fromtimestamp(unix_s, UTC))
-    except Problem as problem:
+    except RestError as problem:
         return problem
 
 
@@ -98,5 +98,5 @@ def test_a_revision_is_given_exactly_if_it_separates_earlier_changes_from_later_
                 assert max(earlier) == found
                 answered += 1
             else:
-                assert isinstance(found, Problem)
+                assert isinstance(found, RestError)
     assert answered > 10

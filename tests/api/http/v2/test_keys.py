@@ -12,7 +12,7 @@ import pytest
 
 from harness.fakes.v2_store import FakeV2Store
 from quorate.api.http.asgi import Message
-from quorate.api.http.v2.access import Access
+from quorate.api.http.v2.access import V2Access
 from quorate.api.http.v2.keys import KeysApp
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.store_client import V2Store
@@ -168,7 +168,7 @@ class Site:
 
     def __init__(self) -> None:
         self.store = FakeV2Store()
-        keys = KeysApp(cast(V2Store, self.store), cast(Access, Everybody()), lambda: 0xABC)
+        keys = KeysApp(cast(V2Store, self.store), cast(V2Access, Everybody()), lambda: 0xABC)
         self.app = V2Api(keys, {}, {}, lambda: 0xABC, 1000)
         self.client = httpx.AsyncClient(transport=httpx.ASGITransport(self.app), base_url=BASE_URL)
 

@@ -11,10 +11,10 @@ import pytest
 from harness.callers.v2 import Line
 from harness.fakes.v2_store import FakeV2Store
 from quorate.api.calls.protocols import Done, Metadata
-from quorate.api.http.v2.access import Access
+from quorate.api.http.v2.access import V2Access
 from quorate.api.http.v2.auth import AuthPages
 from quorate.api.http.v2.keys import KeysApp
-from quorate.api.http.v2.members import Members
+from quorate.api.http.v2.members import MemberPages
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.stats import Stats
 from quorate.api.http.v2.store_client import V2Store
@@ -203,8 +203,8 @@ def api(fake: FakeV2Store) -> V2Api:
     """The v2 API over a store."""
     store, cluster = cast(V2Store, fake), FakeCluster()
     users = Users(store.do, PlainPasswords())
-    access = Access(users)
-    members, auth, stats = Members(cluster, cluster, access), AuthPages(users, access), Stats(cluster, store.stats)
+    access = V2Access(users)
+    members, auth, stats = MemberPages(cluster, cluster, access), AuthPages(users, access), Stats(cluster, store.stats)
     pages = {"/v2/machines": members.machines, "/v2/stats/self": stats.self_, "/v2/stats/leader": stats.leader}
     guarded = {"/v2/members": members, "/v2/members/": members, "/v2/auth/enable": auth}
     guarded |= {f"/v2/auth/{kind}{end}": auth for kind in ("users", "roles") for end in ("", "/")}

@@ -14,7 +14,7 @@ from quorate.api.calls.ring import Ring
 from quorate.api.http.v2 import store_client as calls
 from quorate.wire import errors
 from quorate.wire.levels import V2_STORE
-from quorate.wire.v2 import NOTHING, Ecode, Event, Method, V2Error, V2Request, Wait
+from quorate.wire.v2 import NOTHING, Ecode, Event, V2Error, V2Method, V2Request, Wait
 from tests.api.exchange import within
 
 SET = Event("set", True, 4, 9, 2, b'{"action":"set","node":{"key":"/a","modifiedIndex":4}}')
@@ -52,7 +52,11 @@ def store(ring: RecordingRing) -> calls.V2Store:
 
 @pytest.mark.parametrize(
     ("method", "lane"),
-    [(Method.GET, "local"), (Method.QGET, "reads"), *((each, "writes") for each in (Method.PUT, Method.DELETE))],
+    [
+        (V2Method.GET, "local"),
+        (V2Method.QGET, "reads"),
+        *((each, "writes") for each in (V2Method.PUT, V2Method.DELETE)),
+    ],
 )
 async def test_only_changes_go_through_the_log(ring, store, method, lane):
     asking = asyncio.ensure_future(store.do(V2Request(method, b"/1/a")))
@@ -64,11 +68,11 @@ async def test_only_changes_go_through_the_log(ring, store, method, lane):
 
 async def test_a_request_that_is_not_carried_out_fails_with_the_reason(ring, store):
     with pytest.raises(V2Error, match="request is too large") as refused:
-        await store.do(V2Request(Method.PUT, b"/1/a", bytes(1000)))
+        await store.do(V2Request(V2Method.PUT, b"/1/a", bytes(1000)))
     assert refused.value.code == Ecode.RAFT_INTERNAL
     with pytest.raises(V2Error, match="at most 255 parts"):
-        await store.do(V2Request(Method.PUT, b"/1" + b"/a" * 256))
-    asking = asyncio.ensure_future(store.do(V2Request(Method.GET, b"/1/a")))
+        await store.do(V2Request(V2Method.PUT, b"/1" + b"/a" * 256))
+    asking = asyncio.ensure_future(store.do(V2Request(V2Method.GET, b"/1/a")))
     await until(lambda: ring.asked)
     ring.asked.pop()[2](errors.TIMEOUT, b"")
     with pytest.raises(V2Error, match="request timed out"):

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from harness.programs.etcd import newest_tool
 from quorate.storage.backup.bbolt.reader import BboltFile
-from quorate.storage.backup.bbolt.writer import LEAF_BYTES, PAGE_BYTES, File, bucket_of
+from quorate.storage.backup.bbolt.writer import LEAF_BYTES, PAGE_BYTES, NewBboltFile, bucket_of
 
 KEYS = st.binary(min_size=1, max_size=40)
 VALUES = st.one_of(st.binary(max_size=60), st.integers(0, 3 * LEAF_BYTES).map(bytes))
@@ -20,8 +20,8 @@ BUCKETS = st.dictionaries(
 )
 
 
-def written(path: Path, buckets: dict[bytes, dict[bytes, bytes]]) -> File:
-    file = File(bucket_of(name, content) for name, content in buckets.items())
+def written(path: Path, buckets: dict[bytes, dict[bytes, bytes]]) -> NewBboltFile:
+    file = NewBboltFile(bucket_of(name, content) for name, content in buckets.items())
     with path.open("wb") as target:
         target.writelines(file.pages())
     assert file.size_bytes == path.stat().st_size
@@ -55,7 +55,7 @@ def test_a_tree_of_three_levels_is_read(tmp_path: Path) -> None:
 
 def test_pages_come_in_pieces_of_bounded_size(tmp_path: Path) -> None:
     content = {b"%08d" % number: bytes(1000) for number in range(10_000)}
-    file = File([bucket_of(b"many", content)])
+    file = NewBboltFile([bucket_of(b"many", content)])
     assert max(map(len, file.pages())) == LEAF_BYTES
     assert file.size_bytes < 1.1 * sum(len(key) + len(value) for key, value in content.items())
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from pydantic import Field
 
 from quorate.api.http.rest.models import Model
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.node.backup_state import BackupState
@@ -116,7 +116,7 @@ async def _permitted(store: RestStore) -> Config:
     config = store.services.config
     if config is None or not config.backup_to:
         detail = "this member has no continuous backup: start it with --backup-to, or use `snapshot save`"
-        raise Problem(404, "no-backup", detail, Code.NOT_FOUND)
+        raise RestError(404, "no-backup", detail, Code.NOT_FOUND)
     return config
 
 
@@ -132,5 +132,5 @@ async def _request(config: Config, command: str, within_s: float) -> dict[str, A
     except (OSError, ValueError):
         answer = {"error": "the backup process does not answer: it is starting, or waits for the target; see the log"}
     if "error" in answer:
-        raise Problem(503, "backup-failed", answer["error"], Code.UNAVAILABLE)
+        raise RestError(503, "backup-failed", answer["error"], Code.UNAVAILABLE)
     return answer

@@ -5,7 +5,7 @@ from typing import Annotated, Final, Literal, Self
 from fastapi import Path, Query, Request
 from pydantic import Field, model_validator
 
-from quorate.api.clients.control import ROWS_MAX, Answers, ClientControl, ClientFilter
+from quorate.api.clients.control import ROWS_MAX, ClientControl, ClientFilter, WorkerAnswers
 from quorate.api.clients.reports import Row
 from quorate.api.http.rest.explorer import Way
 from quorate.api.http.rest.models import Body, Model
@@ -171,7 +171,7 @@ def _control(store: RestStore) -> ClientControl:
     return store.services.control
 
 
-def _silent(members: list[Answers]) -> list[Silent]:
+def _silent(members: list[WorkerAnswers]) -> list[Silent]:
     return [Silent(member=answers.member, reason=answers.fault) for answers in members if answers.fault]
 
 

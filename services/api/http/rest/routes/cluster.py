@@ -16,7 +16,7 @@ from quorate.api import checkup
 from quorate.api.checkup import Basis, Viewer, if_available
 from quorate.api.http.rest import peers
 from quorate.api.http.rest.models import REVISION, Body, Model
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader, RestStore, Writer
 from quorate.api.metrics import activity
@@ -178,7 +178,7 @@ async def move_leader(store: Writer, member: Id) -> None:
     except CallFailed as failed:
         if failed.error.text != errors.NOT_LEADER.text:
             raise
-        raise Problem(409, "not-leader", "only the leader hands leadership over: ask it", Code.ABORTED) from None
+        raise RestError(409, "not-leader", "only the leader hands leadership over: ask it", Code.ABORTED) from None
 
 
 @router.get("/status", summary="Read the state of this member, with advice", response_model_exclude_none=True)

@@ -16,7 +16,7 @@ from pydantic import Field
 from quorate.api.checkup import Viewer, if_available
 from quorate.api.http.rest import peers
 from quorate.api.http.rest.models import Model
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.routes import cluster
 from quorate.api.http.rest.routes.cluster import Finding, Member
 from quorate.api.http.rest.routing import api_router
@@ -86,7 +86,7 @@ async def examine_members(
 
 async def _ask(
     store: RestStore, request: Request, member: Member, viewer: Viewer
-) -> MemberAnswers | dict[str, peers.Failure]:
+) -> MemberAnswers | dict[str, peers.PeerFailure]:
     """The report of another member, or the failures of its client URLs.
 
     A URL at which another member answers has no failure, as this member was not asked: all may advertise localhost.
@@ -99,7 +99,7 @@ async def _ask(
     for url in member.client_urls if config else ():
         assert config is not None
         answer = await peers.examine(config, url, token, is_secure)
-        if isinstance(answer, peers.Failure):
+        if isinstance(answer, peers.PeerFailure):
             failures[url] = answer
         elif answer.id in ("", member.id) or answer.has("healing"):
             return answer
@@ -119,7 +119,7 @@ async def _shell(store: RestStore, request: Request, endpoint: str) -> Shell:
 
 
 async def _usage(store: RestStore) -> Answer | None:
-    with suppress(CallFailed, Problem):
+    with suppress(CallFailed, RestError):
         found = await store.explore("heavy", usage=explore.Usage(delimiter=b"/", time_ms=USAGE_MS))
         sums = {"bytes": found.bytes, "history_bytes": found.history_bytes}
         return {"partial": found.partial, "complete": not found.interrupted, **sums}

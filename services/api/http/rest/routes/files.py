@@ -16,12 +16,12 @@ from quorate.api.http.rest import models
 from quorate.api.http.rest.budget import VALUES_PER_REQUEST
 from quorate.api.http.rest.models import Model, Named
 from quorate.api.http.rest.names import REVISION_MAX, Prefix, query_bytes
-from quorate.api.http.rest.problems import Problem, kind_of
+from quorate.api.http.rest.problems import RestError, kind_of
 from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import FILE_BODY, api_router
 from quorate.api.http.rest.store import Reader, RestStore
 from quorate.keyfiles import changes, outcome, reading
-from quorate.keyfiles.changes import Newer, Outdated, Overtaken, Plan
+from quorate.keyfiles.changes import ImportPlan, KeyChanged, Newer, Outdated
 from quorate.keyfiles.documents import BadFile
 from quorate.keyfiles.reading import CannotPrune, KeyFile
 from quorate.keyfiles.writing import WRITERS
@@ -147,9 +147,9 @@ async def import_keys(
         except BadFile as fault:
             raise _bad_file(str(fault)) from None
         except Outdated as reason:
-            raise Problem(409, "file-outdated", f"{reason} (nothing was changed)", Code.ABORTED) from None
+            raise RestError(409, "file-outdated", f"{reason} (nothing was changed)", Code.ABORTED) from None
         except CannotPrune as reason:
-            raise Problem(400, "bad-parameter", str(reason), Code.INVALID_ARGUMENT) from None
+            raise RestError(400, "bad-parameter", str(reason), Code.INVALID_ARGUMENT) from None
     return Imported(**outcome.answer(plan))
 
 
@@ -229,7 +229,7 @@ async def _read(store: RestStore, body: bytes) -> KeyFile:
     return file
 
 
-async def _check_preview(keys: _Keys, plan: Plan, previewed: int | None) -> None:
+async def _check_preview(keys: _Keys, plan: ImportPlan, previewed: int | None) -> None:
     if previewed is None:
         return
     if previewed > plan.revision:
@@ -237,18 +237,20 @@ async def _check_preview(keys: _Keys, plan: Plan, previewed: int | None) -> None
     newer, _ = await changes.changed_since(keys, plan, previewed)
     if newer:
         detail = f"{reading.shown(newer[0].key)} was changed since the preview; nothing was changed"
-        raise Problem(409, "import-outdated", detail, Code.ABORTED)
+        raise RestError(409, "import-outdated", detail, Code.ABORTED)
 
 
-async def _write(keys: _Keys, plan: Plan, batches: list[list[changes.KeyWrite]]) -> None:
+async def _write(keys: _Keys, plan: ImportPlan, batches: list[list[changes.KeyWrite]]) -> None:
     """Write all changes. A Problem says how far the import came."""
     try:
         await changes.write(keys, plan, batches)
         return
-    except Overtaken as error:
-        failure: CallFailed = Problem(409, "import-outdated", str(error), Code.ABORTED)
+    except KeyChanged as error:
+        failure: CallFailed = RestError(409, "import-outdated", str(error), Code.ABORTED)
     except BadFile as fault:
-        failure = Problem(400, "bad-file", str(fault), Code.INVALID_ARGUMENT) if plan.written else _bad_file(str(fault))
+        failure = (
+            RestError(400, "bad-file", str(fault), Code.INVALID_ARGUMENT) if plan.written else _bad_file(str(fault))
+        )
     except CallFailed as failed:
         failure = failed
     cause, is_unknown = failure.error, failure.error.code in UNKNOWN_OUTCOMES
@@ -256,12 +258,12 @@ async def _write(keys: _Keys, plan: Plan, batches: list[list[changes.KeyWrite]])
         raise failure
     detail = f"{cause.text}. {outcome.interruption(plan, is_unknown)}"
     facts = {"partial": True, "written": plan.done, "revision_before": plan.revision_before, "cause": kind_of(failure)}
-    raise Problem(cause.http_status, "import-stopped", detail, cause.code, **facts)
+    raise RestError(cause.http_status, "import-stopped", detail, cause.code, **facts)
 
 
-def _bad_file(reason: str) -> Problem:
-    return Problem(400, "bad-file", f"{reason} (nothing was changed)", Code.INVALID_ARGUMENT)
+def _bad_file(reason: str) -> RestError:
+    return RestError(400, "bad-file", f"{reason} (nothing was changed)", Code.INVALID_ARGUMENT)
 
 
-def _too_many(reason: str) -> Problem:
-    return Problem(413, "file-too-large", f"{reason}; `quoratectl import` has no limit", Code.RESOURCE_EXHAUSTED)
+def _too_many(reason: str) -> RestError:
+    return RestError(413, "file-too-large", f"{reason}; `quoratectl import` has no limit", Code.RESOURCE_EXHAUSTED)

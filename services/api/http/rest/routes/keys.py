@@ -24,7 +24,7 @@ from quorate.api.http.rest.names import (
     lease_text,
     text_of,
 )
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import LARGE_BODY, Conditional, api_router, check_json, precondition_failed
 from quorate.api.http.rest.store import Reader, RestStore, Writer
@@ -172,7 +172,7 @@ async def patch_key(request: Request, store: Writer, key: KeyOfPath, conditions:
     """The change is atomic, and all other bytes of the value stay as they are."""
     if request.headers.get("content-type", "").lower().startswith("application/json-patch"):
         detail = 'a JSON Patch (RFC 6902) would replace the value: send a merge patch, such as {"replicas": 3}'
-        raise Problem(415, "not-a-merge-patch", detail, Code.INVALID_ARGUMENT)
+        raise RestError(415, "not-a-merge-patch", detail, Code.INVALID_ARGUMENT)
     patch = await request.body()
     await check_json(patch, store)
     began = time.monotonic()
@@ -189,14 +189,14 @@ async def patch_key(request: Request, store: Writer, key: KeyOfPath, conditions:
             value = await json_text.merged(kv.value.decode(), patch.decode("utf-8-sig"), store.budget.pause)
         except ValueError as error:
             detail = f"the value of {text_of(key)} is no JSON: {error}"
-            raise Problem(415, "not-json", detail, Code.INVALID_ARGUMENT) from None
+            raise RestError(415, "not-json", detail, Code.INVALID_ARGUMENT) from None
         put = rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value.encode(), ignore_lease=True))
         unchanged = rpc.Compare(key=key, target=rpc.Compare.MOD, mod_revision=kv.mod_revision)
         answer = await store.txn(rpc.TxnRequest(compare=[unchanged], success=[put]))
         if answer.succeeded:
             return _stored(Stored.of(key, answer.header.revision, created=False))
     detail = f"others kept changing {text_of(key)} for {PATCH_S:g} s; the patch was not applied"
-    raise Problem(409, "contended", detail, Code.ABORTED)
+    raise RestError(409, "contended", detail, Code.ABORTED)
 
 
 @router.delete(

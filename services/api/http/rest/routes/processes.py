@@ -14,7 +14,7 @@ from fastapi.responses import PlainTextResponse, Response
 from pydantic import Field
 
 from quorate.api.http.rest.models import Model
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.routing import api_router
 from quorate.api.http.rest.store import Reader
 from quorate.node.process import profiler
@@ -65,7 +65,7 @@ async def list_processes(store: Reader) -> list[Process]:
             "description": "One line for each stack with its microseconds of processor time, for flame graph tools; "
             "a tree with `Accept: application/json`.",
             "content": {
-                "text/plain": {"example": "MainThread;storage/service:Service.run 71000\n"},
+                "text/plain": {"example": "MainThread;storage/service:StorageService.run 71000\n"},
                 "application/json": {},
             },
         }
@@ -85,7 +85,7 @@ async def profile(
     folded = await _query_profiler(store.services.run_path, name, int(worker or 0), f"{seconds}\n", seconds + ANSWER_S)
     if folded is None:
         detail = f"{part} does not answer: it is just being started, or older than this api process"
-        raise Problem(503, "no-profiler", detail, Code.UNAVAILABLE)
+        raise RestError(503, "no-profiler", detail, Code.UNAVAILABLE)
     if "application/json" in request.headers.get("accept", ""):
         return Response(json.dumps(tree(folded.decode())), media_type="application/json")
     return PlainTextResponse(folded)

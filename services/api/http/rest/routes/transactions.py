@@ -12,7 +12,7 @@ from pydantic import Field, model_validator
 from quorate.api.http.rest.budget import MIB, PAGE_BYTES
 from quorate.api.http.rest.models import REVISION, Body, Model, Pair
 from quorate.api.http.rest.names import joined, lease_id
-from quorate.api.http.rest.problems import Problem
+from quorate.api.http.rest.problems import RestError
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import RestStore, Writer
 from quorate.proto import rpc_pb2 as rpc
@@ -175,7 +175,7 @@ async def transact(store: Writer, wanted: Transaction) -> Outcome:
 
 
 async def _measure(store: RestStore, reads: list[rpc.RangeRequest]) -> None:
-    """Raise Problem if the reads of a branch find more than a page. Afterwards it would be too late: storage runs a
+    """Raise RestError if the reads of a branch find more than a page. Afterwards it would be too late: storage runs a
     transaction in one piece, and its writes are made.
     """
     if len(reads) <= GETS_MAX and not any(read.range_end for read in reads):
@@ -184,7 +184,7 @@ async def _measure(store: RestStore, reads: list[rpc.RangeRequest]) -> None:
     for read in reads:
         if store.budget.held_bytes - before > PAGE_BYTES or (await store.page(read)).more:
             detail = f"a transaction may read {PAGE_BYTES // MIB} MiB: list more with GET /v1/keys; nothing was changed"
-            raise Problem(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
+            raise RestError(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
 
 
 async def _result(store: RestStore, response: rpc.ResponseOp) -> Result:

@@ -14,8 +14,7 @@ from pydantic import Field, model_validator
 from quorate.api.http.rest.budget import PAGE_BYTES, json_bytes
 from quorate.api.http.rest.models import PARTIAL, UNDERSTOOD, Body, Difference, Model, Named, Problem
 from quorate.api.http.rest.names import joined, text_of
-from quorate.api.http.rest.problems import Problem as Refusal
-from quorate.api.http.rest.problems import kind_of
+from quorate.api.http.rest.problems import RestError, kind_of
 from quorate.api.http.rest.revisions import OR_TIME, Point, resolve_for_write
 from quorate.api.http.rest.routing import LARGE_BODY, api_router
 from quorate.api.http.rest.store import TXN_BYTES_MAX, Reader, RestStore
@@ -116,7 +115,7 @@ async def undo(store: Reader, wanted: Undo) -> Undone:
         return undone
     if partial and wanted.revision is not None and wanted.previewed is None:
         detail = "this revision also changed keys that you may not read: send `previewed` to undo only your part of it"
-        raise Refusal(403, "partial", detail, Code.PERMISSION_DENIED, partial=True)
+        raise RestError(403, "partial", detail, Code.PERMISSION_DENIED, partial=True)
     await _check(store, wanted, batches, revision)
     # An undo that has begun is finished, even if its client disconnects. Its comparisons protect newer writes.
     undone.revision = await asyncio.shield(_restore(store, batches, since, revision))
@@ -144,7 +143,7 @@ async def _changes(store: RestStore, wanted: Undo, since: int) -> tuple[Batch, i
         size += sum(each.before.size + each.after.size for each in answer.differences)
         if len(found) > KEYS_MAX or size > MEBIBYTES_MAX << 20:
             detail = f"more than {KEYS_MAX} keys or {MEBIBYTES_MAX} MiB differ: restore a longer prefix"
-            raise Refusal(400, "too-many-keys", detail, Code.INVALID_ARGUMENT)
+            raise RestError(400, "too-many-keys", detail, Code.INVALID_ARGUMENT)
         if not answer.next:
             break
         question.start = answer.next
@@ -208,7 +207,9 @@ async def _restore(store: RestStore, batches: list[Batch], since: int, revision:
                 raise
             detail = f"{failed.error.text}; at least {restored} keys were put back before that"
             facts = {"partial": True, "restored": restored}
-            raise Refusal(http_status(failed.error.code), kind_of(failed), detail, failed.error.code, **facts) from None
+            raise RestError(
+                http_status(failed.error.code), kind_of(failed), detail, failed.error.code, **facts
+            ) from None
         if not answer.succeeded:
             raise _refused(newer or [each.key for each in batch], restored)
         restored += len(batch)
@@ -257,9 +258,11 @@ def _reversed(difference: explore.Difference) -> explore.Difference:
     return turned
 
 
-def _refused(keys: list[bytes], restored: int) -> Refusal:
+def _refused(keys: list[bytes], restored: int) -> RestError:
     shown = ", ".join(text_of(key) for key in keys[:3]) + (" and others" if len(keys) > 3 else "")
     done = f"{restored} other keys were put back before that" if restored else "nothing was put back"
     detail = f"changed since by somebody else: {shown}; {done}"
     changed = [field_of("key", key) for key in keys[:100]]
-    return Refusal(409, "changed-since", detail, Code.ABORTED, changed=changed, restored=restored, partial=restored > 0)
+    return RestError(
+        409, "changed-since", detail, Code.ABORTED, changed=changed, restored=restored, partial=restored > 0
+    )

@@ -17,7 +17,7 @@ from quorate.api.http.rest import models
 from quorate.api.http.rest.budget import json_bytes
 from quorate.api.http.rest.models import Model, Who
 from quorate.api.http.rest.names import Prefix, lease_text, query_bytes
-from quorate.api.http.rest.problems import TYPE, Problem
+from quorate.api.http.rest.problems import TYPE, RestError
 from quorate.api.http.rest.revisions import OR_TIME, PointOrZero, resolve
 from quorate.api.http.rest.routing import api_router, paced_json
 from quorate.api.http.rest.store import PAIR_BYTES, Reader, RestStore, readable_parts
@@ -292,14 +292,14 @@ async def _readable(store: RestStore, whole: tuple[bytes, bytes], since: int | N
     """The ranges to watch for this caller. Each watcher's permission is checked again when it is created."""
     try:
         answer = await store.explore("local" if since is None else "current", rights=explore.Rights())
-    except Problem:  # an older storage process
+    except RestError:  # an older storage process
         return [whole]
     if since is not None and since + 1 < answer.compact_revision:
         raise await store.compacted()
     parts = readable_parts(answer.grants, whole) if whole[1] else []
     if len(parts) > RANGES_MAX:
         detail = f"you may read {len(parts)} separate ranges here, a watch follows {RANGES_MAX}: use a longer prefix"
-        raise Problem(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
+        raise RestError(400, "too-much", detail, Code.RESOURCE_EXHAUSTED)
     return parts or [whole]
 
 
@@ -315,7 +315,7 @@ async def _streamed(following: Following, since: int | None, initial: bool, medi
                 yield write(event)
         except CallFailed as failed:
             kind = (
-                failed.kind if isinstance(failed, Problem) else Code(failed.error.code).name.lower().replace("_", "-")
+                failed.kind if isinstance(failed, RestError) else Code(failed.error.code).name.lower().replace("_", "-")
             )
             yield write({"type": "problem", "problem": TYPE + kind, "detail": failed.error.text})
         finally:
