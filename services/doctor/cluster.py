@@ -99,12 +99,21 @@ def _losses(report: MemberAnswers) -> set[str]:
 def _without_majority(survey: Survey, text: str, facts: Facts) -> Finding:
     """The way that loses least: the newest survivor, or the backup if it is newer.
 
-    A healing member comes last: its database may be of another history, whatever its revision.
+    The database of a healing member may be the newest state or another cluster's. Only `recover` can tell.
     """
     newest = max(survey.reports, key=lambda report: (not _losses(report), int(report.status["revision"])))
     name, revision = survey.name(newest), newest.status["revision"]
     source, saved = backup.newest(survey) or (None, 0)
     facts |= {"newest": name, "revision": revision, "backup_revision": saved}
+    commands = [_recover(survey, report) for report in survey.reports]
+    highest = max(survey.reports, key=lambda report: int(report.status["revision"]))
+    if highest.status["revision"] > max(revision, saved):
+        facts |= {"cause": "database", "healing": survey.name(highest), "healing_revision": highest.status["revision"]}
+        text += (
+            f" compare them: {facts['healing']} is healing, but its database has revision {facts['healing_revision']} "
+            f"and {name} only {revision}. `recover` says whether it is this cluster's, and how to keep its writes"
+        )
+        return Finding("bad", "no-majority", text, facts, commands)
     if source is not None and saved > revision:
         text += (
             f" restore the backup: it has revision {saved} and {name} only {revision}, so `recover` would lose "
@@ -114,7 +123,6 @@ def _without_majority(survey: Survey, text: str, facts: Facts) -> Finding:
         command = remarked(backup.restore(source, *_founder(survey, newest)), remark)
         return Finding("bad", "no-majority", text, facts | {"cause": "restore", "lost": saved - revision}, [command])
     text += f" recover; {name} has the highest revision, {revision}, and later writes are lost"
-    commands = [_recover(survey, report) for report in survey.reports]
     if source is not None and saved:
         text += f". The backup is not newer: it has revision {saved}"
     elif source is not None:

@@ -180,14 +180,20 @@ def test_a_lost_majority_is_compared_with_the_backup(facts: dict[str, Any], text
     assert commands == [command.split()[1] for command in first.commands]
 
 
-@pytest.mark.parametrize("lost", ["log", "database"])
-def test_a_healing_member_is_not_the_newest_survivor(lost: str) -> None:
-    healing = report(1, DOWN, leader=None, revision=73, findings=[own("bad", "healing", lost=lost)])
-    intact = report(2, DOWN, leader=None)
+def beside_a_healing_member(lost: str, revision: int) -> Finding:
+    healing = report(1, DOWN, leader=None, revision=revision, findings=[own("bad", "healing", lost=lost)])
+    intact = report(2, DOWN, leader=None, backup_age_s=None)
     for each in (healing, intact):
         each.members.extend(each.members[2] | {"id": f"a{n}", "client_urls": [f"http://m{n}:1"]} for n in (4, 5))
-    (advice,) = (each for each in found(healing, intact) if each.type == "no-majority")
+    return next(each for each in found(healing, intact) if each.type == "no-majority")
+
+
+@pytest.mark.parametrize("lost", ["log", "database"])
+@pytest.mark.parametrize("revision", [8, 9, 73])
+def test_a_healing_member_is_not_recovered_but_its_newer_database_is_named(lost: str, revision: int) -> None:
+    advice = beside_a_healing_member(lost, revision)
     assert ("m2", 9) == (advice.facts["newest"], advice.facts["revision"])
+    assert (revision > 9) == (f"m1 is healing, but its database has revision {revision}" in advice.text), advice.text
 
 
 def usage(present: int, history: int, **facts: bool) -> dict[str, Any]:
@@ -304,6 +310,7 @@ def test_the_console_translates_each_finding_with_its_facts() -> None:
     texts = dict(pairs)
     findings = [each for reports, _ in CASES for each in found(*reports)]
     findings += [found(alone(**facts))[0] for facts, _, _ in LOSSES]
+    findings.append(beside_a_healing_member("log", 73))
     findings += [about_space(kind, *case[:2]) for kind in ("no-space", "quota") for case in SPACES]
     for each in findings:
         name = ".".join(filter(None, (each.type, each.facts.get("cause"))))

@@ -18,8 +18,9 @@ import click
 from quorate.ctl.commands import FileCommand
 from quorate.ctl.output.visible import sentence
 from quorate.node.launcher import ownership
-from quorate.node.settings.advice import RESTORE_BACKUP
+from quorate.node.settings.advice import RESTORE_BACKUP, RESTORE_DATABASE
 from quorate.node.settings.config import Config
+from quorate.wire.lineage import Lineage
 
 if TYPE_CHECKING:
     from quorate.consensus.start.new_cluster import Survivor
@@ -73,35 +74,44 @@ def _inspect(config: Config, locks: ExitStack) -> Survivor:
     locks.enter_context(ownership.acquire(config, create=False))
     survivor = inspect(config.wal_path)
     if misfit := _misfit(config, survivor):
-        raise click.ClickException(
-            f"{_name(survivor)} cannot continue alone, because {misfit}: leave {config.data_dir} out, and keep its "
-            f"files. If no other survivor is left, {RESTORE_BACKUP}"
-        )
+        raise click.ClickException(f"{_name(survivor)} cannot continue alone, because {misfit}")
     return survivor
 
 
 def _misfit(config: Config, survivor: Survivor) -> str:
-    """Why the log does not continue the database; empty if it does. The operator empties the others after `--keep`."""
+    """Why the log does not continue the database, and what to do instead. Empty if nothing speaks against a start.
+
+    A whole log replaces any database that is not ahead of it. Some faults show only at the start.
+    """
     from quorate.consensus.peers.snapshot_transfer import received_path
-    from quorate.storage.backup.changes import ChangeSource, Unreadable, marks_of
+    from quorate.storage.backup.changes import ChangeSource, Unreadable, Watermarks, marks_of
     from quorate.storage.machine import lineage
 
-    applied_index, last_index = 0, survivor.position[1]
-    if received_path(config.database_path.parent, survivor.snapshot_index).exists():  # the start installs it
+    path, (_, last_index), is_log_whole = config.database_path, survivor.position, not survivor.base_index
+    leave_out = f"leave {config.data_dir} out, and keep its files. If no other survivor is left, {RESTORE_BACKUP}"
+    marks, origin = Watermarks(0, 0, 0), Lineage()
+    if received_path(path.parent, survivor.snapshot_index).exists():  # the start installs it
         return ""
-    if config.database_path.exists():
-        try:
-            with closing(ChangeSource(config.database_path)) as source, source.transaction() as connection:
-                applied_index, origin = marks_of(connection).applied_index, lineage.stored(connection)
-        except Unreadable as error:  # such as that of an older release
-            _echo(f"Warning: {error}. Keep the files of the other survivors until {_name(survivor)} serves.")
-            return ""
-        if origin.is_foreign_to(survivor.membership.cluster_id):
-            return f"its database belongs to the cluster {origin.cluster_id:x}"
-    if applied_index > last_index:
-        return f"its database is at index {applied_index}, and its log ends at {last_index}"
-    if applied_index < survivor.base_index:
-        return f"its database is at index {applied_index}, and its log begins after {survivor.base_index}"
+    try:
+        if path.exists():
+            with closing(ChangeSource(path)) as source, source.transaction() as connection:
+                marks, origin = marks_of(connection), lineage.stored(connection)
+    except Unreadable as error:
+        return "" if is_log_whole else f"its log needs its database ({error}): {leave_out}"
+    is_ahead = marks.applied_index > last_index
+    if origin.is_foreign_to(survivor.membership.cluster_id):
+        foreign = f"its database belongs to the cluster {origin.cluster_id:x}"
+        if not is_log_whole:
+            return f"{foreign}: {leave_out}"
+        return f"{foreign}: move {path}* aside and repeat this command, as the log is whole" if is_ahead else ""
+    if is_ahead:
+        return (
+            f"its log ends at index {last_index}, before its database. {path} has revision {marks.revision} at index "
+            f"{marks.applied_index}. Keep another survivor only if its index is as high; otherwise {RESTORE_DATABASE}"
+        )
+    if marks.applied_index < survivor.base_index:
+        gap = f"its database is at index {marks.applied_index}, and its log begins after {survivor.base_index}"
+        return f"{gap}: {leave_out}"
     return ""
 
 
@@ -167,6 +177,7 @@ def _keep(name: str, found: Sequence[tuple[Config, Survivor]]) -> None:
         _echo(f"Removed the member {member.name or f'{member.id:x}'}.")
     url = next(iter(kept.membership.members[kept.member_id].client_urls), "URL")
     _echo(f"{_name(kept)} is the only member now. Start it as usual.")
+    _echo("Keep the files of the other survivors until it serves. If it does not start, recover one of them instead.")
     _echo("Then start each other member with an empty data directory and this flag:")
     _echo(f"  {shlex.quote(f'--join={url}')}")
 

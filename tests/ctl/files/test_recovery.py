@@ -91,8 +91,12 @@ def test_a_refusal_changes_nothing(tmp_path: Path, ports: dict[str, socket.socke
         (4, False, 0, ""),
         (None, False, 0, ""),
         (9, False, 9, ""),
-        (2, True, 0, "belongs to the cluster 1"),
-        (5, False, 0, "at index 5, and its log ends at 4"),
+        (2, True, 0, ""),
+        (5, True, 0, "aside and repeat this command"),
+        (9, True, 9, "belongs to the cluster 1: leave"),
+        (5, False, 0, "has revision 6 at index 5. Keep another survivor only if its index is as high"),
+        ("unreadable", False, 0, ""),
+        ("unreadable", False, 9, "its log needs its database"),
         (8, False, 9, "at index 8, and its log begins after 9"),
         (None, False, 9, "at index 0, and its log begins after 9"),
     ],
@@ -107,8 +111,10 @@ def test_a_survivor_is_kept_only_if_its_log_continues_its_database(
         files = MetaFiles(config.wal_path)
         meta = files.read()
         files.write(replace(meta, membership=replace(meta.membership, index=base_index)))
-    if applied_index is not None:
-        config.database_path.parent.mkdir(exist_ok=True)
+    config.database_path.parent.mkdir(exist_ok=True)
+    if applied_index == "unreadable":
+        config.database_path.write_bytes(b"x" * 8192)
+    elif applied_index is not None:
         with closing(Member(config.database_path)) as member:
             for _ in range(applied_index):
                 member.put(b"k")
