@@ -6,6 +6,7 @@ large answers item by item.
 """
 
 import asyncio
+import re
 from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Annotated, Any, Final
@@ -32,6 +33,7 @@ from quorate.wire.errors import CallFailed, Code
 
 FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
 KEYS: Final = f"{GUARDED}keys/"
+_JSON_TYPE: Final = re.compile(r"application/([\w.-]+\+)?json\s*(;|$)", re.IGNORECASE)
 FORM: Final = b"application/x-www-form-urlencoded"  # the content type that `curl -d` sends
 ITEMS_MIN: Final = 5000  # of a JSON body; more if --max-txn-ops needs them
 ITEMS_PER_OPERATION: Final = 16  # a condition and an operation in each branch
@@ -288,8 +290,9 @@ async def _with_body(request: Request, is_json: bool, is_large: bool, is_file: b
     if is_json and body:
         await check_json(body, RestStore(services, request))
     headers = request.scope["headers"]
-    is_mislabelled = is_json and "json" not in request.headers.get("content-type", "").lower()
-    if "origin" not in request.headers and (is_mislabelled or (b"content-type", FORM) in headers):
+    is_mislabelled = is_json and not _JSON_TYPE.match(request.headers.get("content-type", ""))
+    is_browser = "origin" in request.headers or "sec-fetch-site" in request.headers
+    if not is_browser and (is_mislabelled or (b"content-type", FORM) in headers):
         headers = [(b"content-type", b"application/json"), *(each for each in headers if each[0] != b"content-type")]
     elif is_mislabelled and body:
         raise CallFailed.of(Code.INVALID_ARGUMENT, "Content-Type: a browser has to send application/json here")

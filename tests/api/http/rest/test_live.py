@@ -150,11 +150,13 @@ def test_a_transaction_can_be_typed_with_curl(rest: Rest) -> None:
     assert (bad.status_code, bad.json()["detail"]) == (400, "then.1.del: Extra inputs are not permitted")
 
 
-@pytest.mark.parametrize("label", [{}, {"Content-Type": "text/plain"}])
-def test_only_a_browser_has_to_label_its_json(rest: Rest, label: dict[str, str]) -> None:
-    assert 200 == rest.client.post("/txn", content='{"then": [{"get": "a"}]}', headers=label).status_code
+@pytest.mark.parametrize("sign", ["Origin", "Sec-Fetch-Site"])
+@pytest.mark.parametrize("kind", ["", "text/plain", "text/json", "application/x-ndjson", "text/plain; json"])
+def test_only_a_browser_has_to_label_its_json(rest: Rest, kind: str, sign: str) -> None:
+    body, label = '{"then": [{"get": "a"}]}', {"Content-Type": kind} if kind else {}
+    assert 200 == rest.client.post("/txn", content=body, headers=label).status_code
     origin = str(rest.client.base_url.copy_with(raw_path=b"/")).rstrip("/")
-    refused = rest.client.post("/txn", content='{"then": [{"get": "a"}]}', headers=label | {"Origin": origin})
+    refused = rest.client.post("/txn", content=body, headers=label | {sign: origin})
     assert (400, "Content-Type") == (refused.status_code, refused.json()["detail"].partition(":")[0])
 
 
