@@ -158,7 +158,7 @@ class Asker:
         return f"{number - self._start:+}" if number else "0"
 
 
-class Line(NamedTuple):
+class HttpRequest(NamedTuple):
     """A request as http.client and httpx take it."""
 
     method: str
@@ -181,7 +181,7 @@ class Line(NamedTuple):
 
 
 def _sent(connection: HTTPConnection, line: str) -> HTTPResponse:
-    method, path, headers, body = Line.parse(line)
+    method, path, headers, body = HttpRequest.parse(line)
     connection.request(method, path, body, headers)
     return connection.getresponse()
 

@@ -19,7 +19,7 @@ from harness.simulation.whole.plan import draw
 from harness.simulation.whole.run import run
 from harness.simulation.whole.system.world import SECOND
 
-Line = dict[str, Any]  # the figures of one seed
+Row = dict[str, Any]  # the figures of one seed
 SUMMED = (
     "events",
     "checks",
@@ -62,7 +62,7 @@ def many(seeds: Iterable[int], jobs: int, seconds: float, figures: Path | None) 
     return sum_up(lines)
 
 
-def measured(seed: int) -> Line:
+def measured(seed: int) -> Row:
     """Run one seed and return its figures."""
     logging.disable(logging.CRITICAL)
     plan = draw(seed)
@@ -81,11 +81,11 @@ def measured(seed: int) -> Line:
     }
 
 
-def lines_of(path: Path) -> list[Line]:
+def lines_of(path: Path) -> list[Row]:
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-def sum_up(lines: list[Line]) -> int:
+def sum_up(lines: list[Row]) -> int:
     """Print the totals. Returns 1 if there is a violation."""
     faults: Counter[str] = Counter()
     for line in lines:

@@ -47,7 +47,7 @@ IN_ELECTION: Final = v3election_pb2.LeaderKey(name=b"a/e", key=b"a/e/4a", rev=1,
 
 
 @dataclass(frozen=True)
-class Line:
+class Case:
     """A call and the users who may make it. `spares` are users whose successful call would disturb the test."""
 
     name: str
@@ -90,100 +90,100 @@ ON_ALICES_LEASE: Final = rpc_pb2.PutRequest(key=b"a/l", lease=ALICES_LEASE)
 ON_ROOTS_LEASE: Final = rpc_pb2.PutRequest(key=b"a/l", lease=ROOTS_LEASE)
 DELETE_A: Final = rpc_pb2.DeleteRangeRequest(key=b"a/gone", range_end=b"a/h")
 KEYS: Final = (
-    Line("range of a key", "KV/Range", ranged(b"a"), READERS),
-    Line("serializable range", "KV/Range", ranged(b"a", serializable=True), READERS),
-    Line("range of all that is granted", "KV/Range", ranged(b"a", b"b"), READERS),
-    Line("range beyond what is granted", "KV/Range", ranged(b"a", b"c"), ROOT),
-    Line("serializable range beyond", "KV/Range", ranged(b"a", b"c", serializable=True), ROOT),
-    Line("range without an end", "KV/Range", ranged(b"a", b"\0"), ROOT),
-    Line("count of another key", "KV/Range", ranged(b"z", count_only=True), ROOT),
-    Line("put", "KV/Put", PUT_A, WRITERS),
-    Line("put of another key", "KV/Put", PUT_Z, ROOT),
-    Line("put that shows what was", "KV/Put", rpc_pb2.PutRequest(key=b"a", prev_kv=True), BOTH),
-    Line("put on a lease of one's own", "KV/Put", ON_ALICES_LEASE, WRITERS),
-    Line("put on a lease with another's key", "KV/Put", ON_ROOTS_LEASE, ROOT, ROOT),
-    Line("deletion", "KV/DeleteRange", DELETE_A, WRITERS),
-    Line("deletion that shows what was", "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a/x", prev_kv=True), BOTH),
-    Line("deletion beyond", "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a/x", range_end=b"\0"), ROOT, ROOT),
-    Line("txn", "KV/Txn", txn(b"a", PUT_A), BOTH),
-    Line("txn that only reads", "KV/Txn", txn(b"a", ranged(b"a")), READERS),
-    Line("txn that compares another key", "KV/Txn", txn(b"z", PUT_A), ROOT),
-    Line("txn that compares a range", "KV/Txn", txn(b"a", ranged(b"a"), compare_end=b"c"), ROOT),
-    Line("txn with the other branch", "KV/Txn", txn(b"a", ranged(b"a"), ranged(b"z")), ROOT),
-    Line("txn that puts in the other branch", "KV/Txn", txn(b"a", PUT_A, PUT_Z), ROOT),
-    Line("txn with a put inside", "KV/Txn", txn(b"a", txn(b"a", PUT_Z)), ROOT),
-    Line("txn with a read inside", "KV/Txn", txn(b"a", ranged(b"a"), txn(b"a", ranged(b"a"), ranged(b"z"))), ROOT),
-    Line("txn with a compare inside", "KV/Txn", txn(b"a", txn(b"z", ranged(b"a"))), ROOT),
-    Line("txn that shows what was", "KV/Txn", txn(success=rpc_pb2.PutRequest(key=b"a", prev_kv=True)), BOTH),
-    Line("txn on a lease of one's own", "KV/Txn", txn(success=ON_ALICES_LEASE), WRITERS),
-    Line("txn on a lease with another's key", "KV/Txn", txn(success=ON_ROOTS_LEASE), ROOT, ROOT),
-    Line("txn within on such a lease", "KV/Txn", txn(success=txn(success=ON_ROOTS_LEASE)), ROOT, ROOT),
-    Line("compaction", "KV/Compact", rpc_pb2.CompactionRequest(), ROOT),
+    Case("range of a key", "KV/Range", ranged(b"a"), READERS),
+    Case("serializable range", "KV/Range", ranged(b"a", serializable=True), READERS),
+    Case("range of all that is granted", "KV/Range", ranged(b"a", b"b"), READERS),
+    Case("range beyond what is granted", "KV/Range", ranged(b"a", b"c"), ROOT),
+    Case("serializable range beyond", "KV/Range", ranged(b"a", b"c", serializable=True), ROOT),
+    Case("range without an end", "KV/Range", ranged(b"a", b"\0"), ROOT),
+    Case("count of another key", "KV/Range", ranged(b"z", count_only=True), ROOT),
+    Case("put", "KV/Put", PUT_A, WRITERS),
+    Case("put of another key", "KV/Put", PUT_Z, ROOT),
+    Case("put that shows what was", "KV/Put", rpc_pb2.PutRequest(key=b"a", prev_kv=True), BOTH),
+    Case("put on a lease of one's own", "KV/Put", ON_ALICES_LEASE, WRITERS),
+    Case("put on a lease with another's key", "KV/Put", ON_ROOTS_LEASE, ROOT, ROOT),
+    Case("deletion", "KV/DeleteRange", DELETE_A, WRITERS),
+    Case("deletion that shows what was", "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a/x", prev_kv=True), BOTH),
+    Case("deletion beyond", "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a/x", range_end=b"\0"), ROOT, ROOT),
+    Case("txn", "KV/Txn", txn(b"a", PUT_A), BOTH),
+    Case("txn that only reads", "KV/Txn", txn(b"a", ranged(b"a")), READERS),
+    Case("txn that compares another key", "KV/Txn", txn(b"z", PUT_A), ROOT),
+    Case("txn that compares a range", "KV/Txn", txn(b"a", ranged(b"a"), compare_end=b"c"), ROOT),
+    Case("txn with the other branch", "KV/Txn", txn(b"a", ranged(b"a"), ranged(b"z")), ROOT),
+    Case("txn that puts in the other branch", "KV/Txn", txn(b"a", PUT_A, PUT_Z), ROOT),
+    Case("txn with a put inside", "KV/Txn", txn(b"a", txn(b"a", PUT_Z)), ROOT),
+    Case("txn with a read inside", "KV/Txn", txn(b"a", ranged(b"a"), txn(b"a", ranged(b"a"), ranged(b"z"))), ROOT),
+    Case("txn with a compare inside", "KV/Txn", txn(b"a", txn(b"z", ranged(b"a"))), ROOT),
+    Case("txn that shows what was", "KV/Txn", txn(success=rpc_pb2.PutRequest(key=b"a", prev_kv=True)), BOTH),
+    Case("txn on a lease of one's own", "KV/Txn", txn(success=ON_ALICES_LEASE), WRITERS),
+    Case("txn on a lease with another's key", "KV/Txn", txn(success=ON_ROOTS_LEASE), ROOT, ROOT),
+    Case("txn within on such a lease", "KV/Txn", txn(success=txn(success=ON_ROOTS_LEASE)), ROOT, ROOT),
+    Case("compaction", "KV/Compact", rpc_pb2.CompactionRequest(), ROOT),
 )
 LEASES: Final = (
-    Line("grant", "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=60), ANY),
-    Line("time to live", "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=ROOTS_LEASE), ANY),
-    Line("keys", "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=ALICES_LEASE, keys=True), READERS),
-    Line("others' keys", "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=ROOTS_LEASE, keys=True), ROOT),
-    Line("leases", "Lease/LeaseLeases", rpc_pb2.LeaseLeasesRequest(), ROOT),
-    Line("revocation", "Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=ALICES_LEASE), WRITERS, WRITERS),
-    Line("revocation of another's", "Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=ROOTS_LEASE), ROOT, ROOT),
-    Line("revocation of none", "Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=999), ANY),
+    Case("grant", "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=60), ANY),
+    Case("time to live", "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=ROOTS_LEASE), ANY),
+    Case("keys", "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=ALICES_LEASE, keys=True), READERS),
+    Case("others' keys", "Lease/LeaseTimeToLive", rpc_pb2.LeaseTimeToLiveRequest(ID=ROOTS_LEASE, keys=True), ROOT),
+    Case("leases", "Lease/LeaseLeases", rpc_pb2.LeaseLeasesRequest(), ROOT),
+    Case("revocation", "Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=ALICES_LEASE), WRITERS, WRITERS),
+    Case("revocation of another's", "Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=ROOTS_LEASE), ROOT, ROOT),
+    Case("revocation of none", "Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=999), ANY),
 )
 ALARM: Final = rpc_pb2.AlarmRequest
 NODE: Final = (
-    Line("members", "Cluster/MemberList", rpc_pb2.MemberListRequest(), ANY),
-    Line("new member", "Cluster/MemberAdd", rpc_pb2.MemberAddRequest(peerURLs=["nonsense"]), ROOT),
-    Line("removal", "Cluster/MemberRemove", rpc_pb2.MemberRemoveRequest(ID=1), ROOT),
-    Line("update", "Cluster/MemberUpdate", rpc_pb2.MemberUpdateRequest(ID=1, peerURLs=["http://h:1"]), ROOT),
-    Line("promotion", "Cluster/MemberPromote", rpc_pb2.MemberPromoteRequest(ID=1), ROOT),
-    Line("alarms", "Maintenance/Alarm", ALARM(), ANY),
-    Line("alarm on", "Maintenance/Alarm", ALARM(action=ALARM.ACTIVATE), ROOT),
-    Line("alarm off", "Maintenance/Alarm", ALARM(action=ALARM.DEACTIVATE, alarm=rpc_pb2.NOSPACE), ROOT),
-    Line("status", "Maintenance/Status", rpc_pb2.StatusRequest(), ANY),
-    Line("defragmentation", "Maintenance/Defragment", rpc_pb2.DefragmentRequest(), ROOT),
-    Line("hash", "Maintenance/Hash", rpc_pb2.HashRequest(), ROOT),
-    Line("hash of keys", "Maintenance/HashKV", rpc_pb2.HashKVRequest(), ROOT),
-    Line("move of the leader", "Maintenance/MoveLeader", rpc_pb2.MoveLeaderRequest(targetID=1), ROOT),
-    Line("downgrade", "Maintenance/Downgrade", rpc_pb2.DowngradeRequest(version="nonsense"), ROOT),
+    Case("members", "Cluster/MemberList", rpc_pb2.MemberListRequest(), ANY),
+    Case("new member", "Cluster/MemberAdd", rpc_pb2.MemberAddRequest(peerURLs=["nonsense"]), ROOT),
+    Case("removal", "Cluster/MemberRemove", rpc_pb2.MemberRemoveRequest(ID=1), ROOT),
+    Case("update", "Cluster/MemberUpdate", rpc_pb2.MemberUpdateRequest(ID=1, peerURLs=["http://h:1"]), ROOT),
+    Case("promotion", "Cluster/MemberPromote", rpc_pb2.MemberPromoteRequest(ID=1), ROOT),
+    Case("alarms", "Maintenance/Alarm", ALARM(), ANY),
+    Case("alarm on", "Maintenance/Alarm", ALARM(action=ALARM.ACTIVATE), ROOT),
+    Case("alarm off", "Maintenance/Alarm", ALARM(action=ALARM.DEACTIVATE, alarm=rpc_pb2.NOSPACE), ROOT),
+    Case("status", "Maintenance/Status", rpc_pb2.StatusRequest(), ANY),
+    Case("defragmentation", "Maintenance/Defragment", rpc_pb2.DefragmentRequest(), ROOT),
+    Case("hash", "Maintenance/Hash", rpc_pb2.HashRequest(), ROOT),
+    Case("hash of keys", "Maintenance/HashKV", rpc_pb2.HashKVRequest(), ROOT),
+    Case("move of the leader", "Maintenance/MoveLeader", rpc_pb2.MoveLeaderRequest(targetID=1), ROOT),
+    Case("downgrade", "Maintenance/Downgrade", rpc_pb2.DowngradeRequest(version="nonsense"), ROOT),
 )
 PERMISSION: Final = auth_pb2.Permission(key=b"k")
 MANAGEMENT: Final = (
-    Line("auth status", "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), (*ANY, NOBODY)),
-    Line("auth on", "Auth/AuthEnable", rpc_pb2.AuthEnableRequest(), ROOT),
-    Line("auth off", "Auth/AuthDisable", rpc_pb2.AuthDisableRequest(), ROOT, ROOT),
-    Line("new user", "Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="bob", password="x"), ROOT),
-    Line("own user", "Auth/UserGet", rpc_pb2.AuthUserGetRequest(name="alice"), BOTH),
-    Line("users", "Auth/UserList", rpc_pb2.AuthUserListRequest(), ROOT),
-    Line("end of a user", "Auth/UserDelete", rpc_pb2.AuthUserDeleteRequest(name="ghost"), ROOT),
-    Line("password", "Auth/UserChangePassword", rpc_pb2.AuthUserChangePasswordRequest(name="ghost"), ROOT),
-    Line("role to a user", "Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="ghost", role="x"), ROOT),
-    Line("role from a user", "Auth/UserRevokeRole", rpc_pb2.AuthUserRevokeRoleRequest(name="ghost", role="x"), ROOT),
-    Line("new role", "Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="bob"), ROOT),
-    Line("own role", "Auth/RoleGet", rpc_pb2.AuthRoleGetRequest(role="alice"), BOTH),
-    Line("roles", "Auth/RoleList", rpc_pb2.AuthRoleListRequest(), ROOT),
-    Line("end of a role", "Auth/RoleDelete", rpc_pb2.AuthRoleDeleteRequest(role="ghost"), ROOT),
-    Line(
+    Case("auth status", "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), (*ANY, NOBODY)),
+    Case("auth on", "Auth/AuthEnable", rpc_pb2.AuthEnableRequest(), ROOT),
+    Case("auth off", "Auth/AuthDisable", rpc_pb2.AuthDisableRequest(), ROOT, ROOT),
+    Case("new user", "Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="bob", password="x"), ROOT),
+    Case("own user", "Auth/UserGet", rpc_pb2.AuthUserGetRequest(name="alice"), BOTH),
+    Case("users", "Auth/UserList", rpc_pb2.AuthUserListRequest(), ROOT),
+    Case("end of a user", "Auth/UserDelete", rpc_pb2.AuthUserDeleteRequest(name="ghost"), ROOT),
+    Case("password", "Auth/UserChangePassword", rpc_pb2.AuthUserChangePasswordRequest(name="ghost"), ROOT),
+    Case("role to a user", "Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="ghost", role="x"), ROOT),
+    Case("role from a user", "Auth/UserRevokeRole", rpc_pb2.AuthUserRevokeRoleRequest(name="ghost", role="x"), ROOT),
+    Case("new role", "Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="bob"), ROOT),
+    Case("own role", "Auth/RoleGet", rpc_pb2.AuthRoleGetRequest(role="alice"), BOTH),
+    Case("roles", "Auth/RoleList", rpc_pb2.AuthRoleListRequest(), ROOT),
+    Case("end of a role", "Auth/RoleDelete", rpc_pb2.AuthRoleDeleteRequest(role="ghost"), ROOT),
+    Case(
         "range to a role",
         "Auth/RoleGrantPermission",
         rpc_pb2.AuthRoleGrantPermissionRequest(name="ghost", perm=PERMISSION),
         ROOT,
     ),
-    Line("range from a role", "Auth/RoleRevokePermission", rpc_pb2.AuthRoleRevokePermissionRequest(role="ghost"), ROOT),
+    Case("range from a role", "Auth/RoleRevokePermission", rpc_pb2.AuthRoleRevokePermissionRequest(role="ghost"), ROOT),
 )
 RECIPES: Final = (
-    Line("lock", "Lock/Lock", v3lock_pb2.LockRequest(name=b"a/lock", lease=RECIPES_LEASE), BOTH),
-    Line("lock elsewhere", "Lock/Lock", v3lock_pb2.LockRequest(name=b"z/lock", lease=RECIPES_LEASE), ROOT, ROOT),
-    Line("unlock", "Lock/Unlock", v3lock_pb2.UnlockRequest(key=b"a/lock/4a"), WRITERS),
-    Line(
+    Case("lock", "Lock/Lock", v3lock_pb2.LockRequest(name=b"a/lock", lease=RECIPES_LEASE), BOTH),
+    Case("lock elsewhere", "Lock/Lock", v3lock_pb2.LockRequest(name=b"z/lock", lease=RECIPES_LEASE), ROOT, ROOT),
+    Case("unlock", "Lock/Unlock", v3lock_pb2.UnlockRequest(key=b"a/lock/4a"), WRITERS),
+    Case(
         "campaign",
         "Election/Campaign",
         v3election_pb2.CampaignRequest(name=b"a/e", lease=RECIPES_LEASE, value=b"v"),
         BOTH,
     ),
-    Line("leader", "Election/Leader", v3election_pb2.LeaderRequest(name=b"a/e"), READERS),
-    Line("proclamation", "Election/Proclaim", v3election_pb2.ProclaimRequest(leader=IN_ELECTION), BOTH),
-    Line("resignation", "Election/Resign", v3election_pb2.ResignRequest(leader=IN_ELECTION), BOTH),
+    Case("leader", "Election/Leader", v3election_pb2.LeaderRequest(name=b"a/e"), READERS),
+    Case("proclamation", "Election/Proclaim", v3election_pb2.ProclaimRequest(leader=IN_ELECTION), BOTH),
+    Case("resignation", "Election/Resign", v3election_pb2.ResignRequest(leader=IN_ELECTION), BOTH),
 )
 TABLE: Final = (*KEYS, *LEASES, *NODE, *MANAGEMENT, *RECIPES)
 
@@ -199,7 +199,7 @@ def judge(guarded: Guarded, way: Way, node: Node) -> None:
     assert [] == misjudged(TABLE, partial(outcome, guarded, way, node))
 
 
-def misjudged(lines: tuple[Line, ...], attempt: Callable[[str, Line], str]) -> list[str]:
+def misjudged(lines: tuple[Case, ...], attempt: Callable[[str, Case], str]) -> list[str]:
     """Make every call as every user, without a token, and with an invalid token. Returns the wrong outcomes."""
     wrong = []
     for line in lines:
@@ -213,7 +213,7 @@ def misjudged(lines: tuple[Line, ...], attempt: Callable[[str, Line], str]) -> l
     return wrong
 
 
-def outcome(guarded: Guarded, way: Way, node: Node, user: str, line: Line) -> str:
+def outcome(guarded: Guarded, way: Way, node: Node, user: str, line: Case) -> str:
     try:
         guarded.call(way, node, user, line.method, line.request)
     except Refused as refused:
@@ -264,17 +264,17 @@ def renewing(lease_id: int) -> rpc_pb2.LeaseKeepAliveRequest:
 
 OBSERVE: Final = v3election_pb2.LeaderRequest(name=b"a/e")
 STREAMS: Final = (
-    Line("watch of a key", "Watch/Watch", watching(b"a"), READERS),
-    Line("watch of all that is granted", "Watch/Watch", watching(b"a", b"b"), READERS),
-    Line("watch without an end", "Watch/Watch", watching(b"a", b"\0"), ROOT),
-    Line("watch of everything", "Watch/Watch", watching(b"", b"\0"), ROOT),
-    Line("watch of another key", "Watch/Watch", watching(b"z"), ROOT),
-    Line("renewal", "Lease/LeaseKeepAlive", renewing(ALICES_LEASE), WRITERS),
-    Line("renewal of another's", "Lease/LeaseKeepAlive", renewing(ROOTS_LEASE), ROOT),
-    Line("renewal of an empty one", "Lease/LeaseKeepAlive", renewing(EMPTY_LEASE), ANY),
-    Line("renewal of none", "Lease/LeaseKeepAlive", renewing(999), ANY),
-    Line("snapshot", "Maintenance/Snapshot", rpc_pb2.SnapshotRequest(), ROOT),
-    Line("observation", "Election/Observe", OBSERVE, READERS),
+    Case("watch of a key", "Watch/Watch", watching(b"a"), READERS),
+    Case("watch of all that is granted", "Watch/Watch", watching(b"a", b"b"), READERS),
+    Case("watch without an end", "Watch/Watch", watching(b"a", b"\0"), ROOT),
+    Case("watch of everything", "Watch/Watch", watching(b"", b"\0"), ROOT),
+    Case("watch of another key", "Watch/Watch", watching(b"z"), ROOT),
+    Case("renewal", "Lease/LeaseKeepAlive", renewing(ALICES_LEASE), WRITERS),
+    Case("renewal of another's", "Lease/LeaseKeepAlive", renewing(ROOTS_LEASE), ROOT),
+    Case("renewal of an empty one", "Lease/LeaseKeepAlive", renewing(EMPTY_LEASE), ANY),
+    Case("renewal of none", "Lease/LeaseKeepAlive", renewing(999), ANY),
+    Case("snapshot", "Maintenance/Snapshot", rpc_pb2.SnapshotRequest(), ROOT),
+    Case("observation", "Election/Observe", OBSERVE, READERS),
 )
 
 
@@ -286,7 +286,7 @@ def judge_streams(guarded: Guarded, way: Way, node: Node) -> None:
     assert [] == misjudged(STREAMS, partial(first_word, guarded, way, node))
 
 
-def first_word(guarded: Guarded, way: Way, node: Node, user: str, line: Line) -> str:
+def first_word(guarded: Guarded, way: Way, node: Node, user: str, line: Case) -> str:
     """Return the first response of a stream. A refused watcher is cancelled with the text of Go's client."""
     try:
         answer = guarded.first(way, node, user, line.method, line.request)

@@ -122,8 +122,8 @@ def another_version(attack: Attack) -> None:
     members = attack.cluster.members()
     old = [node for node in members if node.level == OLD]
     new = [node for node in members if node.level != OLD]
-    is_upgrade = bool(old) and (not new or is_raised(attack.cluster) or attack.rng.random() < FORWARD)
-    if attack.cluster.is_resting or (not is_upgrade and is_raised(attack.cluster)):
+    is_upgrade = bool(old) and (not new or uses_new_feature(attack.cluster) or attack.rng.random() < FORWARD)
+    if attack.cluster.is_resting or (not is_upgrade and uses_new_feature(attack.cluster)):
         return
     node = attack.rng.choice(old if is_upgrade else new)
     node.crash(False, attack.duration)
@@ -142,7 +142,7 @@ def new_feature(attack: Attack) -> None:
         node.api.process.at(attack.world.now, ask)
 
 
-def is_raised(cluster: SimCluster) -> bool:
+def uses_new_feature(cluster: SimCluster) -> bool:
     """Whether a member knows that a new feature is in use."""
     drivers = [node.consensus.driver for node in cluster.members()]
     return any(driver is not None and driver.membership.level.number > OLD for driver in drivers)

@@ -8,7 +8,7 @@ from typing import Any, cast
 import httpx
 import pytest
 
-from harness.callers.v2 import Line
+from harness.callers.v2 import HttpRequest
 from harness.fakes.v2_store import FakeV2Store
 from quorate.api.calls.protocols import Done, Metadata
 from quorate.api.http.v2.access import V2Access
@@ -212,7 +212,7 @@ def api(fake: FakeV2Store) -> V2Api:
 
 
 async def ask(app: V2Api, line: str) -> httpx.Response:
-    method, path, headers, body = Line.parse(line)
+    method, path, headers, body = HttpRequest.parse(line)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url=BASE_URL) as client:
         return await client.request(method, path, headers=headers, content=body)
 
