@@ -21,10 +21,15 @@ def gather(*arguments: str, **environment: str) -> CollectedSettings:
     return sources.gather(parse_arguments(list(arguments)), environment)
 
 
-def from_file(tmp_path: Path, text: str) -> Config:
-    path = tmp_path / "etcd.conf.yml"
-    path.write_text(text)
-    return gather("--config-file", str(path)).config()
+def file_flag(directory: Path, content: str | bytes) -> str:
+    """Write a configuration file. Returns the flag that names it."""
+    path = directory / "etcd.conf.yml"
+    path.write_bytes(content.encode() if isinstance(content, str) else content)
+    return f"--config-file={path}"
+
+
+def from_file(directory: Path, content: str | bytes) -> Config:
+    return gather(file_flag(directory, content)).config()
 
 
 def messages(found: CollectedSettings, level: str) -> list[str]:
@@ -136,9 +141,8 @@ def test_file_takes_etcds_keys_and_types(tmp_path: Path) -> None:
 
 
 def test_unknown_keys_of_a_file_are_noted(tmp_path: Path) -> None:
-    path = tmp_path / "quorate.yml"
-    path.write_text("nmae: infra1\npeer-transport-security: {cert-flie: c.pem}\nenable-v2: false\n")
-    noted = [note.fields["key"] for note in gather(f"--config-file={path}").notes if note.level == "warn"]
+    flag = file_flag(tmp_path, "nmae: infra1\npeer-transport-security: {cert-flie: c.pem}\nenable-v2: false\n")
+    noted = [note.fields["key"] for note in gather(flag).notes if note.level == "warn"]
     assert noted == ["nmae", "peer-transport-security: cert-flie"]
 
 
@@ -184,7 +188,8 @@ def test_missing_file_is_named() -> None:
 
 
 def test_the_discovery_section_of_a_file_covers_all_flags(tmp_path: Path) -> None:
-    (tmp_path / "conf.yml").write_text(
+    by_file = from_file(
+        tmp_path,
         """
         discovery-config:
           token: t
@@ -196,9 +201,8 @@ def test_the_discovery_section_of_a_file_covers_all_flags(tmp_path: Path) -> Non
             keepalive-timeout: 8000000000
             secure: {cert: c.pem, key: k.pem, cacert: ca.pem, insecure-transport: false, insecure-skip-tls-verify: true}
             auth: {username: u, password: p}
-        """
+        """,
     )
-    by_file = gather(f"--config-file={tmp_path}/conf.yml").config()
     by_flags = gather(
         *("--discovery-token=t", "--discovery-endpoints=https://e1:2379,https://e2:2379"),
         *("--discovery-dial-timeout=3s", "--discovery-request-timeout=4s"),
@@ -212,9 +216,8 @@ def test_the_discovery_section_of_a_file_covers_all_flags(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("text", ["discovery-config: 7", "discovery-config: {client: {endpoints: {a: 1}}}"])
 def test_a_malformed_discovery_section_is_rejected(tmp_path: Path, text: str) -> None:
-    (tmp_path / "conf.yml").write_text(text)
     with pytest.raises(Invalid):
-        gather(f"--config-file={tmp_path}/conf.yml")
+        gather(file_flag(tmp_path, text))
 
 
 @pytest.mark.parametrize(
@@ -289,10 +292,8 @@ def test_json_may_be_indented_by_tabs_and_come_from_windows(tmp_path: Path, enco
 
 
 def test_a_file_in_a_legacy_code_page_is_refused_with_the_line(tmp_path: Path) -> None:
-    path = tmp_path / "etcd.conf.yml"
-    path.write_bytes("data-dir: /d\nname: Zürich\n".encode("cp1252"))
     with pytest.raises(Invalid, match="line 2 is not in UTF-8; save it as UTF-8"):
-        gather(f"--config-file={path}")
+        gather(file_flag(tmp_path, "data-dir: /d\nname: Zürich\n".encode("cp1252")))
 
 
 OF_ALL_RELEASES = """
@@ -378,11 +379,10 @@ def test_the_sample_configuration_of_etcd_starts_a_node(tmp_path: Path, release:
     ],
 )
 def test_an_old_name_causes_the_same_warning_in_all_sources(tmp_path, name, value, warnings):
-    (tmp_path / "etcd.yml").write_text(f"{name}: {value}\n")
     for found in (
         gather(f"--{name}={value}"),
         gather(**{f"ETCD_{name.upper().replace('-', '_')}": value}),
-        gather(f"--config-file={tmp_path}/etcd.yml"),
+        gather(file_flag(tmp_path, f"{name}: {value}\n")),
     ):
         assert messages(found, "warn") == warnings
 
@@ -410,8 +410,7 @@ def test_a_misspelled_key_is_logged_with_a_suggestion(tmp_path: Path) -> None:
 
 
 def test_a_duration_of_nanoseconds_without_a_unit_is_logged(tmp_path: Path) -> None:
-    (tmp_path / "etcd.yml").write_text("grpc-keepalive-timeout: 40\n")
-    found = gather(f"--config-file={tmp_path}/etcd.yml")
+    found = gather(file_flag(tmp_path, "grpc-keepalive-timeout: 40\n"))
     assert messages(found, "warn") == ["grpc-keepalive-timeout: 40 means nanoseconds; write a unit, such as 40s"]
 
 
@@ -439,13 +438,12 @@ def test_own_settings_mean_the_same_beside_a_file(tmp_path: Path, name: str) -> 
 
 
 def test_a_file_and_an_own_setting_must_not_differ(tmp_path: Path) -> None:
-    path = tmp_path / "etcd.yml"
-    path.write_text("backup-to: /one\njoin: ''")
-    assert ["http://a:1"] == gather(f"--config-file={path}", "--join=http://a:1").config().join
+    flag = file_flag(tmp_path, "backup-to: /one\njoin: ''")
+    assert ["http://a:1"] == gather(flag, "--join=http://a:1").config().join
     with pytest.raises(Invalid, match=r"^--backup-to and the key backup-to in .* drop one of them$"):
-        gather(f"--config-file={path}", "--backup-to=/other")
+        gather(flag, "--backup-to=/other")
     with pytest.raises(Invalid, match=r"^ETCD_BACKUP_TO and the key"):
-        gather(f"--config-file={path}", ETCD_BACKUP_TO="/other")
+        gather(flag, ETCD_BACKUP_TO="/other")
 
 
 @pytest.mark.parametrize(
@@ -453,17 +451,13 @@ def test_a_file_and_an_own_setting_must_not_differ(tmp_path: Path) -> None:
     [("join: http://a:1", [], "root:pw"), ("", ["--join=http://a:1"], "root:pw"), ("", [], "")],
 )
 def test_the_login_for_joining_counts_beside_a_file(tmp_path: Path, content: str, flags: list[str], user: str) -> None:
-    path = tmp_path / "etcd.yml"
-    path.write_text(content)
-    found = gather(f"--config-file={path}", *flags, ETCD_DISCOVERY_USER="root:pw")
+    found = gather(file_flag(tmp_path, content), *flags, ETCD_DISCOVERY_USER="root:pw")
     assert user == found.config().discovery_user
     assert "root:pw" not in str(found.notes)
 
 
 def test_settings_without_effect_beside_a_file_are_named(tmp_path: Path) -> None:
-    path = tmp_path / "etcd.yml"
-    path.write_text("name: m1")
-    found = gather(f"--config-file={path}", "--force-new-cluster", ETCD_NAME="m2", QUORATE_BACKUP_TO="/b")
+    found = gather(file_flag(tmp_path, "name: m1"), "--force-new-cluster", ETCD_NAME="m2", QUORATE_BACKUP_TO="/b")
     assert ["--force-new-cluster", "ETCD_NAME"] == found.notes[-1].fields["settings"]
     assert "did you mean ETCD_BACKUP_TO?" in messages(found, "warn")[0]
 

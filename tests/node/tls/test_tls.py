@@ -11,6 +11,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 from prometheus_client.parser import text_string_to_metric_families
 
 from harness.tls.authority import DAY, Authority
@@ -21,6 +22,7 @@ from quorate.node.settings.config import Config
 from quorate.node.tls import certificates, checks, contexts, policy
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.node.tls.expiry import Expiry
+from tests.node.tls.sides import mutual_files, peer_files, server_files
 
 
 @pytest.fixture
@@ -28,22 +30,8 @@ def authority(tmp_path: Path) -> Authority:
     return Authority(tmp_path, "good")
 
 
-def server_files(authority: Authority, **settings: Any) -> policy.TlsSettings:
-    cert, key, _ = authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
-    given: dict[str, Any] = {
-        "name": "m",
-        "data_dir": str(authority.directory / "m"),
-        "cert_file": cert,
-        "key_file": key,
-        "trusted_ca_file": str(authority.ca_file),
-        "client_cert_auth": True,
-        **settings,
-    }
-    return policy.client_side(Config(**given))
-
-
 def test_a_verified_client_has_the_name_of_its_certificate(authority: Authority) -> None:
-    files = server_files(authority)
+    files = mutual_files(authority)
     cert, key, _ = authority.files("alice", Subject("alice"), Purpose.CLIENT)
     served, _ = shake(contexts.server_context(files), authority.dialler(cert, key))
     assert policy.check_peer(files, served, "127.0.0.1") == "alice"
@@ -51,15 +39,15 @@ def test_a_verified_client_has_the_name_of_its_certificate(authority: Authority)
 
 def test_a_client_without_a_required_certificate_is_rejected(authority: Authority) -> None:
     with pytest.raises(ssl.SSLError, match=r"PEER_DID_NOT_RETURN_A_CERTIFICATE|peer did not return"):
-        shake(contexts.server_context(server_files(authority)), authority.dialler())
+        shake(contexts.server_context(mutual_files(authority)), authority.dialler())
 
 
 def test_a_trusted_ca_alone_demands_a_certificate(authority: Authority) -> None:
-    assert server_files(authority, client_cert_auth=False).demands_certificate
+    assert server_files(authority, trusted_ca_file=str(authority.ca_file)).demands_certificate
 
 
 def test_certificates_of_another_ca_or_another_time_are_refused(authority: Authority, tmp_path: Path) -> None:
-    context = contexts.server_context(server_files(authority))
+    context = contexts.server_context(mutual_files(authority))
     stranger = Authority(tmp_path, "other")
     long_ago = datetime.now(UTC) - 30 * DAY
     cases = {
@@ -73,13 +61,13 @@ def test_certificates_of_another_ca_or_another_time_are_refused(authority: Autho
 
 
 def test_a_client_does_not_accept_a_server_for_another_host(authority: Authority) -> None:
-    context = contexts.server_context(server_files(authority, client_cert_auth=False, trusted_ca_file=""))
+    context = contexts.server_context(server_files(authority))
     with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
         shake(context, authority.dialler(), "elsewhere.example")
 
 
 def test_new_certificate_files_serve_the_next_handshake(authority: Authority) -> None:
-    files = server_files(authority, client_cert_auth=False, trusted_ca_file="")
+    files = server_files(authority)
     context = contexts.server_context(files)
     _, dialled = shake(context, authority.dialler())
     before = dialled.getpeercert(True)
@@ -90,7 +78,7 @@ def test_new_certificate_files_serve_the_next_handshake(authority: Authority) ->
 
 def test_a_half_written_rotation_keeps_the_last_good_certificate(authority, caplog):
     caplog.set_level(logging.INFO, "quorate")
-    files = server_files(authority, client_cert_auth=False, trusted_ca_file="")
+    files = server_files(authority)
     context = contexts.server_context(files)
     _, dialled = shake(context, authority.dialler())
     before = dialled.getpeercert(True)
@@ -109,14 +97,14 @@ def test_a_half_written_rotation_keeps_the_last_good_certificate(authority, capl
 
 def test_a_revoked_serial_is_refused(authority: Authority, tmp_path: Path) -> None:
     cert, key, issued = authority.files("gone", Subject("gone"), Purpose.CLIENT)
-    files = server_files(authority, client_crl_file=authority.revoke(tmp_path / "crl.pem", issued))
+    files = mutual_files(authority, client_crl_file=authority.revoke(tmp_path / "crl.pem", issued))
     served, _ = shake(contexts.server_context(files), authority.dialler(cert, key))
     with pytest.raises(policy.PeerRefused, match="revoked"):
         policy.check_peer(files, served, "127.0.0.1")
 
 
 def test_grpc_and_http_share_a_port_by_alpn(authority: Authority) -> None:
-    context = contexts.server_context(server_files(authority, client_cert_auth=False, trusted_ca_file=""), ALPN)
+    context = contexts.server_context(server_files(authority), ALPN)
     for offered, chosen in ((["h2"], "h2"), (["http/1.1", "h2"], "h2"), (["http/1.1"], "http/1.1")):
         client = authority.dialler()
         client.set_alpn_protocols(offered)
@@ -126,24 +114,10 @@ def test_grpc_and_http_share_a_port_by_alpn(authority: Authority) -> None:
 
 def test_an_unreadable_revocation_list_rejects_all_clients(authority: Authority) -> None:
     cert, key, _ = authority.files("alice", Subject("alice"), Purpose.CLIENT)
-    files = server_files(authority, client_crl_file=str(authority.directory / "missing.pem"))
+    files = mutual_files(authority, client_crl_file=str(authority.directory / "missing.pem"))
     served, _ = shake(contexts.server_context(files), authority.dialler(cert, key))
     with pytest.raises(policy.PeerRefused, match="cannot read"):
         policy.check_peer(files, served, "127.0.0.1")
-
-
-def peer_files(authority: Authority, **settings: Any) -> policy.TlsSettings:
-    cert, key, _ = authority.files("peer", Subject("peer", ("localhost",)), Purpose.PEER)
-    given: dict[str, Any] = {
-        "name": "m",
-        "data_dir": str(authority.directory / "m"),
-        "peer_cert_file": cert,
-        "peer_key_file": key,
-        "peer_trusted_ca_file": str(authority.ca_file),
-        "peer_client_cert_auth": True,
-        **settings,
-    }
-    return policy.peer_side(Config(**given))
 
 
 @pytest.mark.parametrize(
@@ -214,22 +188,14 @@ def test_a_member_dials_with_its_client_certificate_and_verifies_the_other(autho
 
 
 def test_versions_and_suites_limit_the_handshake(authority: Authority) -> None:
-    files = server_files(authority, tls_min_version="TLS1.3", client_cert_auth=False, trusted_ca_file="")
+    files = server_files(authority, tls_min_version="TLS1.3")
     client = authority.dialler()
     client.maximum_version = ssl.TLSVersion.TLSv1_2
     with pytest.raises(ssl.SSLError):
         shake(contexts.server_context(files), client)
-    files = server_files(
-        authority,
-        cipher_suites=["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"],
-        tls_max_version="TLS1.2",
-        client_cert_auth=False,
-        trusted_ca_file="",
-    )
+    files = server_files(authority, cipher_suites=["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"], tls_max_version="TLS1.2")
     served, _ = shake(contexts.server_context(files), authority.dialler())
-    cipher = served.cipher()
-    assert cipher is not None
-    assert cipher[0] == "ECDHE-ECDSA-AES256-GCM-SHA384"
+    assert served.cipher()[0] == "ECDHE-ECDSA-AES256-GCM-SHA384"
 
 
 def test_impossible_settings_are_named_before_a_port_opens(tmp_path: Path) -> None:
@@ -248,13 +214,8 @@ def test_unusable_files_are_named(authority: Authority, tmp_path: Path) -> None:
     missing = str(tmp_path / "missing.pem")
     unlocked = serialization.load_pem_private_key(Path(key).read_bytes(), None)
     locked = str(tmp_path / "locked.pem")
-    Path(locked).write_bytes(
-        unlocked.private_bytes(
-            serialization.Encoding.PEM,
-            serialization.PrivateFormat.PKCS8,
-            serialization.BestAvailableEncryption(b"secret"),
-        )
-    )
+    encryption = serialization.BestAvailableEncryption(b"secret")
+    Path(locked).write_bytes(unlocked.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption))
     cases: list[tuple[dict[str, Any], str]] = [
         ({"cert_file": cert}, f"KeyFile and CertFile must both be present[key: , cert: {cert}]"),
         ({"cert_file": missing, "key_file": key}, f"open {missing}: no such file or directory"),
@@ -341,7 +302,7 @@ def dialling(authority: Authority, trusted_ca_file: str = "") -> ssl.SSLContext:
 
 def serving(authority: Authority, name: str) -> ssl.SSLContext:
     cert, key, _ = authority.files("one", Subject("one", (name,)), Purpose.SERVER)
-    files = server_files(authority, cert_file=cert, key_file=key, client_cert_auth=False, trusted_ca_file="")
+    files = server_files(authority, cert_file=cert, key_file=key)
     return contexts.server_context(files)
 
 
@@ -360,7 +321,7 @@ def test_members_from_dns_with_their_own_ca_need_one_for_their_host(authority: A
 
 @pytest.mark.parametrize("side", ["listener", "dialler"])
 def test_a_failed_load_is_repeated_and_the_metric_describes_what_is_served(authority, side, monkeypatch) -> None:
-    files = server_files(authority)
+    files = mutual_files(authority)
     current = contexts.server_context(files).current if side == "listener" else contexts.DialContexts(files)
     old_context = current.context()
 
@@ -384,10 +345,7 @@ def test_a_failed_load_is_repeated_and_the_metric_describes_what_is_served(autho
 
 def short_lived() -> bytes:
     """A further certificate of a chain, which ends today."""
-    key, name, now = (
-        ec.generate_private_key(ec.SECP256R1()),
-        x509.Name.from_rfc4514_string("CN=short"),
-        datetime.now(UTC),
-    )
+    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=short")
+    now = datetime.now(UTC)
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now - DAY, now + DAY / 4)
-    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)

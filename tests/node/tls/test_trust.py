@@ -61,6 +61,7 @@ class Pair:
     def __init__(self, directory: Path, *trusted: Issued) -> None:
         self._directory = directory
         self.ca = directory / "trusted.pem"
+        self.crl = directory / "crl.pem"
         self.ca.write_bytes(pem(*trusted))
 
     def _files(self, name: str, *chain: Issued) -> tuple[str, str]:
@@ -79,6 +80,11 @@ class Pair:
         return policy.peer_side(
             Config(name="m", data_dir=str(self._directory), peer_client_cert_auth=True, **given, **settings)
         )
+
+    def revoking(self, lists: bytes) -> policy.TlsSettings:
+        """The settings of a member that has these revocation lists."""
+        self.crl.write_bytes(lists)
+        return self.member((SERVER,), peer_crl_file=str(self.crl), peer_skip_client_san_verification=True)
 
     def anybody(self, *shown: Issued, version: ssl.TLSVersion | None = None) -> ssl.SSLContext:
         """A client that verifies nothing."""
@@ -179,9 +185,7 @@ def test_a_damaged_certificate_in_a_file_does_not_hide_the_others(tmp_path: Path
 @pytest.mark.parametrize("change", ["the authority", "the list of revoked certificates"])
 def test_a_tls_session_ends_with_a_change_of(tmp_path: Path, change: str) -> None:
     pair = Pair(tmp_path, ROOT)
-    crl = tmp_path / "crl.pem"
-    crl.write_bytes(revocations(ROOT))
-    files = pair.member((SERVER,), peer_crl_file=str(crl), peer_skip_client_san_verification=True)
+    files = pair.revoking(revocations(ROOT))
     context = contexts.server_context(files)
     client = pair.anybody(SERVER, version=ssl.TLSVersion.TLSv1_2)
     _, dialled = shake(context, client)
@@ -191,7 +195,7 @@ def test_a_tls_session_ends_with_a_change_of(tmp_path: Path, change: str) -> Non
         with pytest.raises(ssl.SSLCertVerificationError):
             shake(context, client, session=dialled.session)
     else:
-        crl.write_bytes(revocations(ROOT, SERVER))
+        pair.crl.write_bytes(revocations(ROOT, SERVER))
         served, _ = shake(context, client, session=dialled.session)
         assert not served.session_reused
         with pytest.raises(policy.PeerRefused, match="revoked"):
@@ -211,31 +215,24 @@ def revocations(issuer: Issued, *revoked: Issued) -> bytes:
 @pytest.mark.parametrize("which", ["its own", "its authority's"])
 def test_every_revocation_list_of_a_file_applies_to_the_whole_chain(tmp_path: Path, encoding: str, which: str) -> None:
     own = issue("a", ISSUING, HOSTS, BOTH)
-    text = (revocations(ROOT, ISSUING if which != "its own" else FOREIGN) + revocations(ISSUING, own)).decode()
-    if which != "its own":
-        text = (
-            revocations(ISSUING, FOREIGN).decode()
-            + text.partition("-----END X509 CRL-----\n")[0]
-            + "-----END X509 CRL-----"
-        )
+    if which == "its own":
+        text = (revocations(ROOT, FOREIGN) + revocations(ISSUING, own)).decode()
+    else:
+        text = (revocations(ISSUING, FOREIGN) + revocations(ROOT, ISSUING)).decode().removesuffix("\n")
     if encoding == "text around":
         text, encoding = f"Certificate Revocation List (CRL):\n  Version 2\n{text}\nthe end", "ascii"
     if encoding == "CRLF":
         text, encoding = text.replace("\n", "\r\n"), "ascii"
-    crl = tmp_path / "crl.pem"
-    crl.write_bytes(text.encode(encoding))
     pair = Pair(tmp_path, ROOT)
-    files = pair.member((SERVER,), peer_crl_file=str(crl), peer_skip_client_san_verification=True)
+    files = pair.revoking(text.encode(encoding))
     served, _ = shake(contexts.server_context(files), pair.anybody(own, ISSUING))
     with pytest.raises(policy.PeerRefused, match="revoked"):
         policy.check_peer(files, served, "127.0.0.1")
 
 
 def test_a_truncated_revocation_list_rejects_all_clients(tmp_path: Path) -> None:
-    crl = tmp_path / "crl.pem"
-    crl.write_bytes(revocations(ROOT) + revocations(ROOT, SERVER)[:-60])
     pair = Pair(tmp_path, ROOT)
-    files = pair.member((SERVER,), peer_crl_file=str(crl), peer_skip_client_san_verification=True)
+    files = pair.revoking(revocations(ROOT) + revocations(ROOT, SERVER)[:-60])
     served, _ = shake(contexts.server_context(files), pair.anybody(SERVER))
     with pytest.raises(policy.PeerRefused, match="cannot read"):
         policy.check_peer(files, served, "127.0.0.1")
