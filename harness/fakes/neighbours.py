@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from google.protobuf.message import Message as ProtoMessage
+
 from harness.deadlines import until
 from quorate.consensus.members.membership import Member, Membership
 from quorate.consensus.peers.frames import PeerMessage
@@ -218,11 +220,14 @@ class FakeApi(Neighbour):
     def read(self, *bodies: bytes) -> int:
         return self._send_chunk(Kind.READ, Op.RANGE, bodies)
 
-    def call(self, op: ClusterOp, body: bytes = b"") -> int:
-        self._call += 1
-        self.channel.send(Kind.CLUSTER_CALL, CLUSTER_CALL.pack(self._call, op), body)
+    async def call(self, op: ClusterOp, request: ProtoMessage | bytes = b"") -> tuple[int, bytes]:
+        """Make a call to the cluster. Returns the error id and the body of its reply."""
+        number = self._call = self._call + 1
+        body = request if isinstance(request, bytes) else request.SerializeToString()
+        self.channel.send(Kind.CLUSTER_CALL, CLUSTER_CALL.pack(number, op), body)
         self.flush()
-        return self._call
+        await until(lambda: number in self.replies)
+        return self.replies[number]
 
     def request_metrics(self) -> None:
         self.channel.send(Kind.METRICS_READ, (1).to_bytes(8, "little"))

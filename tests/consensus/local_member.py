@@ -6,9 +6,12 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from harness.fakes.neighbours import Applied, FakeApi, NoNetwork
+from harness.deadlines import until
+from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, NoNetwork
 from quorate.consensus.loop.driver import Driver
 from quorate.consensus.member import Host, LocalMember
+from quorate.consensus.members.membership import Member, pack_newcomer
+from quorate.consensus.raft.messages import ConfChange, ConfChangeKind, Role
 from quorate.consensus.start import bootstrap
 from quorate.node.settings.config import Config
 from quorate.wire.messages import Op as CommandOp
@@ -18,6 +21,7 @@ from tests.consensus.start.starts import nobody
 
 SEGMENT_BYTES = 256 * 1024
 HOST = Host()
+TWO = "default=http://localhost:2380,other=http://localhost:1"  # the other member never runs
 
 
 def config_for(tmp_path: Path, **settings: Any) -> Config:
@@ -55,12 +59,37 @@ async def member(tmp_path: Path, **settings: Any) -> AsyncIterator[Driver]:
         yield made.driver
 
 
+@asynccontextmanager
+async def connected_api(tmp_path: Path) -> AsyncIterator[FakeApi]:
+    with FakeApi(tmp_path) as api:
+        await until(lambda: api.channel.opened)
+        yield api
+
+
+@asynccontextmanager
+async def neighbours(tmp_path: Path) -> AsyncIterator[tuple[FakeStorage, FakeApi]]:
+    """An empty storage, and a connected api worker."""
+    with FakeStorage(tmp_path, []) as storage:
+        async with connected_api(tmp_path) as api:
+            yield storage, api
+
+
+def other_id(driver: Driver) -> int:
+    """The id of the other member of TWO."""
+    (other,) = driver.membership.members.keys() - {driver.member_id}
+    return other
+
+
+async def propose_addition(driver: Driver, newcomer: Member) -> None:
+    """Append the change that adds a member, as soon as the driver leads."""
+    await until(lambda: driver.core.role is Role.LEADER and driver.core.commit_index > 0)
+    kind = ConfChangeKind.ADD_LEARNER if newcomer.is_learner else ConfChangeKind.ADD_VOTER
+    assert driver.core.propose_conf_change([ConfChange(kind, newcomer.id)], pack_newcomer(newcomer)) is None
+    driver.turn()
+
+
 def bodies(state: list[Applied]) -> list[bytes]:
     return [one.body for one in state]
-
-
-def is_led(api: FakeApi) -> bool:
-    return bool(api.roles) and api.roles.pop().is_leader
 
 
 def put(body: bytes) -> bytes:

@@ -15,6 +15,7 @@ from harness.deadlines import until
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, read_image
 from quorate.node.places import CONFIG_VARIABLE
 from quorate.node.settings.config import Config, render
+from quorate.proto import rpc_pb2 as rpc
 from quorate.testing.ports import free_ports
 from quorate.wire.messages import APPLIED, APPLIED_AGAIN_S, ClusterOp, Kind, Op, pack_command
 
@@ -93,9 +94,9 @@ class Node:
     def leads(self) -> bool:
         return self.is_running and bool(self.api.roles) and self.api.roles[-1].is_leader and self.api.channel.opened
 
-    def install_image(self) -> None:
-        """Install the snapshot and reconnect, as storage does on request."""
-        assert self.storage is not None
+    async def install_image(self) -> None:
+        """Wait for a snapshot, install it and reconnect, as storage does on request."""
+        await until(lambda: self.storage.installed)
         index, _term, path = self.storage.installed[-1]
         self.state[:] = read_image(path)
         self.storage.close()
@@ -108,10 +109,17 @@ class Node:
     def log_text(self) -> str:
         return (self.directory / "log").read_text()
 
-    async def call(self, op: ClusterOp, request: bytes = b"") -> tuple[int, bytes]:
-        number = self.api.call(op, request)
-        await until(lambda: number in self.api.replies)
-        return self.api.replies[number]
+    async def members(self, linearizable: bool = False) -> dict[int, rpc.Member]:
+        error_id, body = await self.api.call(ClusterOp.MEMBER_LIST, rpc.MemberListRequest(linearizable=linearizable))
+        assert 0 == error_id
+        return {member.ID: member for member in rpc.MemberListResponse.FromString(body).members}
+
+    async def published_members(self, linearizable: bool = False) -> dict[int, rpc.Member]:
+        """The members, once all have published their client URLs."""
+        while True:
+            listed = await self.members(linearizable)
+            if all(member.clientURLs for member in listed.values()):
+                return listed
 
 
 class Cluster:
@@ -154,6 +162,9 @@ class Cluster:
     def leader(self) -> Node | None:
         return next((node for node in self.running if node.leads), None)
 
+    def follower(self, leader: Node) -> Node:
+        return next(node for node in self.running if node is not leader)
+
     async def led(self) -> Node:
         """The leader, once all running members know it."""
 
@@ -177,6 +188,21 @@ class Cluster:
             body = b"%d:" % self.proposed + b"x" * size
             node.api.propose(body)
             commands.append(pack_command(Op.PUT, body))
+        return commands
+
+    async def write(self, node: Node, count: int, size: int = 10) -> list[bytes]:
+        """Propose commands, and wait until all running members have applied them."""
+        commands = self.propose(node, count, size)
+        await self.applied(commands)
+        return commands
+
+    async def write_beyond_the_log(self, node: Node) -> list[bytes]:
+        """Write until the log has dropped its first entries, so that an absent member needs a snapshot."""
+        commands: list[bytes] = []
+        for _ in range(40):
+            commands += self.propose(node, 4, size=20_000)
+            await self.applied_by(node, commands)
+        await until(lambda: not list(node.config.wal_path.glob("0000000000000001-*")), 10)
         return commands
 
     async def applied_by(self, node: Node, commands: list[bytes]) -> None:

@@ -2,7 +2,6 @@
 
 import sys
 from dataclasses import replace
-from typing import Any
 
 from quorate.consensus.members.membership import Member, Meta
 from quorate.consensus.raft.messages import Entry, EntryKind, HardState
@@ -10,8 +9,8 @@ from quorate.consensus.start import bootstrap
 from quorate.consensus.start.bootstrap import Start
 from quorate.consensus.start.member_list import ReportedMembers
 from quorate.node.settings.config import Config
+from tests.consensus.start.starts import SEGMENT_BYTES, nobody
 
-SEGMENT_BYTES = 128 * 1024
 URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.2:1"
 TERM, VOTE, ENTRIES, SNAPSHOT = 5, 7, 10, 100
 
@@ -20,20 +19,14 @@ def fetch(_url: str, _timeout: float) -> ReportedMembers:
     return ReportedMembers(4711, [Member(1, (URL_A,), ""), Member(2, (URL_B,), "b")])
 
 
-def nobody(_url: str, _timeout: float) -> ReportedMembers:
-    raise OSError("nobody there")
-
-
 def begin(directory: str, state: str) -> Start:
-    settings: dict[str, Any] = {"initial_cluster": f"a={URL_A}", "name": "a"}
-    if state == "existing":
-        settings["initial_cluster"] += f",b={URL_B}"
     config = Config(
+        name="a",
         data_dir=directory,
         run_dir=f"{directory}.run",
         initial_advertise_peer_urls=[URL_A],
         initial_cluster_state=state,
-        **settings,
+        initial_cluster=f"a={URL_A},b={URL_B}" if state == "existing" else f"a={URL_A}",
     )
     return bootstrap.start(config, fetch if state == "existing" else nobody, SEGMENT_BYTES)
 

@@ -3,8 +3,6 @@
 import asyncio
 import http.client
 import signal
-from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
@@ -47,7 +45,7 @@ async def test_three_members_survive_kill_9_of_the_leader_and_of_all() -> None:
 async def test_reads_at_a_follower_see_all_acknowledged_writes() -> None:
     async with cluster(["a", "b", "c"]) as whole:
         leader = await whole.led()
-        follower = next(node for node in whole.running if node is not leader)
+        follower = whole.follower(leader)
         for i in range(20):
             commands = whole.propose(leader, 1)
             await whole.applied_by(leader, commands)
@@ -71,25 +69,18 @@ async def test_a_stopping_leader_transfers_its_leadership_first() -> None:
         assert 0 == leader.join()
         await whole.led()
         assert [term + 1 for term in terms] == [node.api.roles[-1].term for node in others]
-        commands = whole.propose(others[0], 3)
-        await whole.applied(commands)
+        await whole.write(others[0], 3)
 
 
 async def test_a_member_far_behind_gets_a_snapshot_while_others_serve() -> None:
     async with cluster(["a", "b", "c"]) as whole:
         leader = await whole.led()
-        behind = next(node for node in whole.running if node is not leader)
-        commands = whole.propose(leader, 3)
-        await whole.applied(commands)
+        behind = whole.follower(leader)
+        commands = await whole.write(leader, 3)
         behind.end(signal.SIGKILL)
-        for _ in range(40):
-            commands += whole.propose(leader, 4, size=20_000)
-            await whole.applied_by(leader, commands)
-        wal = Path(leader.config.data_dir) / "member" / "wal"
-        await until(lambda: not list(wal.glob("0000000000000001-*")), 10)
+        commands += await whole.write_beyond_the_log(leader)
         behind.start()
-        await until(lambda: behind.storage is not None and behind.storage.installed)
-        behind.install_image()
+        await behind.install_image()
         commands += whole.propose(leader, 5)
         await until(lambda: behind.bodies()[-1:] == commands[-1:])
         assert commands == behind.bodies()
@@ -102,8 +93,7 @@ async def test_a_member_far_behind_gets_a_snapshot_while_others_serve() -> None:
 async def test_without_a_quorum_requests_wait_and_later_continue_in_order() -> None:
     async with cluster(["a", "b", "c"]) as whole:
         leader = await whole.led()
-        before = whole.propose(leader, 3)
-        await whole.applied(before)
+        before = await whole.write(leader, 3)
         gone, away = [node for node in whole.running if node is not leader]
         gone.end(signal.SIGKILL)
         storage, process = leader.storage, away.process
@@ -130,21 +120,13 @@ async def test_without_a_quorum_requests_wait_and_later_continue_in_order() -> N
 async def test_members_are_listed_with_their_attributes_and_the_leader_can_move() -> None:
     async with cluster(["a", "b", "c"]) as whole:
         leader = await whole.led()
-        request = rpc.MemberListRequest(linearizable=True).SerializeToString()
-
-        async def members() -> dict[str, rpc.Member]:
-            _, body = await leader.call(ClusterOp.MEMBER_LIST, request)
-            return {member.name: member for member in rpc.MemberListResponse.FromString(body).members}
-
-        listed = await members()
-        while not all(member.clientURLs for member in listed.values()):
-            listed = await members()
+        listed = {member.name: member for member in (await leader.published_members(linearizable=True)).values()}
         assert {name: [url] for name, url in whole.urls.items()} == {n: list(m.peerURLs) for n, m in listed.items()}
         target = next(name for name, node in whole.nodes.items() if node is not leader)
-        move = rpc.MoveLeaderRequest(targetID=listed[target].ID).SerializeToString()
-        assert 0 == (await leader.call(ClusterOp.MOVE_LEADER, move))[0]
+        move = rpc.MoveLeaderRequest(targetID=listed[target].ID)
+        assert 0 == (await leader.api.call(ClusterOp.MOVE_LEADER, move))[0]
         await until(lambda: whole.nodes[target].leads)
-        assert errors.NOT_LEADER.id == (await leader.call(ClusterOp.MOVE_LEADER, move))[0]
+        assert errors.NOT_LEADER.id == (await leader.api.call(ClusterOp.MOVE_LEADER, move))[0]
 
 
 @pytest.mark.parametrize("path", ["/members", "/version", "/health", "/other"])
@@ -167,8 +149,7 @@ async def test_a_damaged_log_and_a_second_process_fail_with_one_sentence() -> No
     async with cluster(["a"]) as whole:
         node = whole.nodes["a"]
         await whole.led()
-        commands = whole.propose(node, 100, size=100)
-        await whole.applied(commands)
+        await whole.write(node, 100, size=100)
         intruder = whole.add("b", whole.urls | {"b": f"http://127.0.0.1:{free_port()}"})
         (intruder.directory / "data").symlink_to(node.directory / "data")
         intruder.start()
@@ -176,14 +157,8 @@ async def test_a_damaged_log_and_a_second_process_fail_with_one_sentence() -> No
         assert "is in use by another process" in intruder.log_text()
         node.end(signal.SIGKILL)
         segment = next((node.directory / "data" / "member" / "wal").glob("*.wal"))
-        damage(segment, lambda data: data.index(b"1:xxxx"))
+        segment.write_bytes(segment.read_bytes().replace(b"1:xxxx", b"0:xxxx", 1))  # one flipped bit
         node.start()
         assert 1 == await asyncio.to_thread(node.join)
         assert "the log is damaged" in node.log_text()
         assert str(segment) in node.log_text()
-
-
-def damage(path: Path, where: Callable[[bytearray], int]) -> None:
-    data = bytearray(path.read_bytes())
-    data[where(data)] ^= 1
-    path.write_bytes(data)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from google.protobuf.message import Message
 
 from harness.deadlines import until
 from quorate.node.tls import certificates
@@ -19,24 +20,18 @@ from quorate.wire.messages import ClusterOp
 from tests.consensus.process_cluster import Cluster, Node, cluster
 
 
-async def members(node: Node) -> dict[int, rpc.Member]:
-    error_id, body = await node.call(ClusterOp.MEMBER_LIST, rpc.MemberListRequest().SerializeToString())
-    assert 0 == error_id
-    return {member.ID: member for member in rpc.MemberListResponse.FromString(body).members}
-
-
 async def added(node: Node, url: str, is_learner: bool = False) -> rpc.MemberAddResponse:
-    request = rpc.MemberAddRequest(peerURLs=[url], isLearner=is_learner).SerializeToString()
-    error_id, body = await node.call(ClusterOp.MEMBER_ADD, request)
+    request = rpc.MemberAddRequest(peerURLs=[url], isLearner=is_learner)
+    error_id, body = await node.api.call(ClusterOp.MEMBER_ADD, request)
     assert 0 == error_id, errors.by_id(error_id).text
     return rpc.MemberAddResponse.FromString(body)
 
 
-async def outcome_after(node: Node, op: ClusterOp, request: bytes, passing: EtcdError) -> int:
+async def outcome_after(node: Node, op: ClusterOp, request: Message | bytes, passing: EtcdError) -> int:
     """The error id of a call that is repeated while it fails with `passing`."""
     outcome = passing.id
     for _ in range(400):
-        outcome, _body = await node.call(op, request)
+        outcome, _body = await node.api.call(op, request)
         if outcome != passing.id:
             break
         await asyncio.sleep(0.02)
@@ -56,8 +51,7 @@ def new_url(whole: Cluster, name: str) -> str:
 
 async def test_a_cluster_grows_from_one_to_three_and_shrinks_again() -> None:
     async with cluster(["a"]) as whole:
-        first = whole.nodes["a"]
-        await whole.led()
+        first = await whole.led()
         commands = whole.propose(first, 5)
         response = await added(first, new_url(whole, "b"), is_learner=True)
         assert response.member.isLearner
@@ -65,18 +59,18 @@ async def test_a_cluster_grows_from_one_to_three_and_shrinks_again() -> None:
         second = join(whole, "b")
         await until(lambda: second.bodies() == commands)
         own = response.member.ID
-        promote = rpc.MemberPromoteRequest(ID=own).SerializeToString()
+        promote = rpc.MemberPromoteRequest(ID=own)
         assert 0 == await outcome_after(first, ClusterOp.MEMBER_PROMOTE, promote, errors.LEARNER_NOT_READY)
-        assert not (await members(first))[own].isLearner
-        assert errors.MEMBER_NOT_LEARNER.id == (await first.call(ClusterOp.MEMBER_PROMOTE, promote))[0]
+        assert not (await first.members())[own].isLearner
+        assert errors.MEMBER_NOT_LEARNER.id == (await first.api.call(ClusterOp.MEMBER_PROMOTE, promote))[0]
         await until(lambda: not second.api.roles[-1].is_learner)
         commands += whole.propose(second, 5)
         await until(lambda: first.bodies() == second.bodies() == commands)
 
-        remove = rpc.MemberRemoveRequest(ID=own).SerializeToString()
+        remove = rpc.MemberRemoveRequest(ID=own)
         assert 0 == await outcome_after(first, ClusterOp.MEMBER_REMOVE, remove, errors.UNHEALTHY)
-        assert own not in await members(first)
-        assert errors.MEMBER_NOT_FOUND.id == (await first.call(ClusterOp.MEMBER_REMOVE, remove))[0]
+        assert own not in await first.members()
+        assert errors.MEMBER_NOT_FOUND.id == (await first.api.call(ClusterOp.MEMBER_REMOVE, remove))[0]
         assert 1 == await asyncio.to_thread(second.join)
         assert "the member has been permanently removed from the cluster" in second.log_text()
         commands += whole.propose(first, 5)
@@ -85,15 +79,14 @@ async def test_a_cluster_grows_from_one_to_three_and_shrinks_again() -> None:
 
 async def test_a_second_voter_is_added_at_once_and_votes_after_its_start() -> None:
     async with cluster(["a"]) as whole:
-        first = whole.nodes["a"]
-        await whole.led()
+        first = await whole.led()
         own = (await added(first, new_url(whole, "b"))).member.ID
-        listed = await members(first)
+        listed = await first.members()
         assert [False, False] == [member.isLearner for member in listed.values()]
         commands = whole.propose(first, 5)  # the absent member is not needed yet
         await until(lambda: first.bodies() == commands)
-        third = rpc.MemberAddRequest(peerURLs=["http://127.0.0.1:1"]).SerializeToString()
-        outcome, _body = await first.call(ClusterOp.MEMBER_ADD, third)
+        third = rpc.MemberAddRequest(peerURLs=["http://127.0.0.1:1"])
+        outcome, _body = await first.api.call(ClusterOp.MEMBER_ADD, third)
         assert errors.MEMBER_NOT_ENOUGH_STARTED.id == outcome
         second = join(whole, "b")
         await until(lambda: second.bodies() == commands)
@@ -101,25 +94,24 @@ async def test_a_second_voter_is_added_at_once_and_votes_after_its_start() -> No
         commands += whole.propose(second, 5)
         await until(lambda: first.bodies() == second.bodies() == commands)
         assert 0 == await outcome_after(first, ClusterOp.MEMBER_ADD, third, errors.UNHEALTHY)
-        assert 3 == len(await members(second))
+        assert 3 == len(await second.members())
 
 
 async def test_a_follower_forwards_a_membership_change_to_the_leader() -> None:
     async with cluster(["a", "b", "c"], strict_reconfig_check=False) as whole:
         leader = await whole.led()
-        follower = next(node for node in whole.running if node is not leader)
+        follower = whole.follower(leader)
         response = await added(follower, new_url(whole, "d"), is_learner=True)
         assert follower.api.roles[-1].member_id == response.header.member_id
         newcomer = join(whole, "d")
         await whole.led()
-        commands = whole.propose(newcomer, 5)
-        await whole.applied(commands)
+        await whole.write(newcomer, 5)
         assert newcomer.api.roles[-1].is_learner
-        move = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=["http://127.0.0.1:1"]).SerializeToString()
-        assert 0 == (await follower.call(ClusterOp.MEMBER_UPDATE, move))[0]
-        assert ["http://127.0.0.1:1"] == list((await members(leader))[response.member.ID].peerURLs)
-        taken = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=[whole.urls["a"]]).SerializeToString()
-        assert errors.PEER_URL_EXIST.id == (await follower.call(ClusterOp.MEMBER_UPDATE, taken))[0]
+        move = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=["http://127.0.0.1:1"])
+        assert 0 == (await follower.api.call(ClusterOp.MEMBER_UPDATE, move))[0]
+        assert ["http://127.0.0.1:1"] == list((await leader.members())[response.member.ID].peerURLs)
+        taken = rpc.MemberUpdateRequest(ID=response.member.ID, peerURLs=[whole.urls["a"]])
+        assert errors.PEER_URL_EXIST.id == (await follower.api.call(ClusterOp.MEMBER_UPDATE, taken))[0]
 
 
 async def test_a_follower_changes_limits_and_its_worker_has_them_before_the_answer() -> None:
@@ -131,7 +123,7 @@ async def test_a_follower_changes_limits_and_its_worker_has_them_before_the_answ
         assert 0 == await outcome_after(follower, ClusterOp.LEVEL, raised, errors.TOO_OLD_MEMBER)
 
         async def change(user: str, limit: Limit) -> int:
-            return (await follower.call(ClusterOp.LIMIT, limits.pack({user: limit})))[0]
+            return (await follower.api.call(ClusterOp.LIMIT, limits.pack({user: limit})))[0]
 
         assert errors.LIMIT_NOT_FOUND.id == await change("0", limits.NO_LIMIT)
         users = [str(number) for number in range(limits.LIMITS_MAX)]
@@ -144,58 +136,42 @@ async def test_a_follower_changes_limits_and_its_worker_has_them_before_the_answ
 async def test_the_first_use_of_a_feature_raises_the_level_of_all_members_for_good() -> None:
     async with cluster(["a", "b", "c"]) as whole:
         leader = await whole.led()
-        follower = next(node for node in whole.running if node is not leader)
+        follower = whole.follower(leader)
         raised = bytes((levels.KNOWN,))
         await until(lambda: all(node.api.channel.opened for node in whole.running))
         assert 0 == await outcome_after(follower, ClusterOp.LEVEL, raised, errors.TOO_OLD_MEMBER)
         await until(lambda: all(node.api.roles[-1].level == levels.KNOWN for node in whole.running))
         follower.end(signal.SIGKILL)
-        error_id, text = await leader.call(ClusterOp.LEVEL, bytes((levels.KNOWN + 1,)))
+        error_id, text = await leader.api.call(ClusterOp.LEVEL, bytes((levels.KNOWN + 1,)))
         assert errors.TOO_OLD_MEMBER.id == error_id
         assert b"too old for this call" in text
         follower.start()
         await until(lambda: bool(follower.api.roles) and follower.api.roles[-1].level == levels.KNOWN)
 
 
-async def written_beyond_the_log(whole: Cluster, member: Node) -> list[bytes]:
-    """Write until the log has dropped its first entries, so that a new member needs a snapshot. Returns the
-    commands.
-    """
-    await whole.led()
-    commands: list[bytes] = []
-    for _ in range(40):
-        commands += whole.propose(member, 4, size=20_000)
-        await whole.applied_by(member, commands)
-    wal = Path(member.config.data_dir) / "member" / "wal"
-    await until(lambda: not list(wal.glob("0000000000000001-*")), 10)
-    return commands
-
-
 async def test_a_member_that_joins_late_gets_a_snapshot() -> None:
     async with cluster(["a"]) as whole:
-        first = whole.nodes["a"]
-        commands = await written_beyond_the_log(whole, first)
+        first = await whole.led()
+        commands = await whole.write_beyond_the_log(first)
         await added(first, new_url(whole, "b"), is_learner=True)
         second = join(whole, "b")
         await until(lambda: second.storage is not None and second.storage.installed)
         second.end(signal.SIGKILL)  # before storage could install it: the order is repeated
         second.start()
-        await until(lambda: second.storage is not None and second.storage.installed)
-        second.install_image()
+        await second.install_image()
         await until(lambda: second.bodies() == commands)
 
 
 @pytest.mark.parametrize("lag", [1, 3])
 async def test_changes_of_the_membership_behind_a_snapshot_do_not_delay_it(lag: int) -> None:
     async with cluster(["a"]) as whole:
-        first = whole.nodes["a"]
-        commands = await written_beyond_the_log(whole, first)
+        first = await whole.led()
+        commands = await whole.write_beyond_the_log(first)
         assert first.storage is not None
         first.storage.image_lag = lag
         await added(first, new_url(whole, "b"), is_learner=True)
         second = join(whole, "b")
-        await until(lambda: second.storage is not None and bool(second.storage.installed))
-        second.install_image()
+        await second.install_image()
         await until(lambda: second.bodies() == commands)
 
 
@@ -218,24 +194,19 @@ async def test_members_speak_tls(tmp_path: Path) -> None:
     files["peer_trusted_ca_file"] = str(certificate)
     async with cluster(["a", "b", "c"], "https", **files) as whole:
         leader = await whole.led()
-        commands = whole.propose(leader, 50, size=50_000)
-        await whole.applied(commands)
+        await whole.write(leader, 50, size=50_000)
         leader.end(signal.SIGKILL)
         leader = await whole.led()
-        commands = whole.propose(leader, 50)
-        await whole.applied(commands)
+        await whole.write(leader, 50)
 
 
 async def test_a_wiped_member_that_joins_gets_a_new_id() -> None:
     """With its old id, it could vote a second time, and lost writes would count as acknowledged by it."""
     async with cluster(["a", "b", "c"]) as whole:
         leader = await whole.led()
-        commands = whole.propose(leader, 20)
-        await whole.applied(commands)
-        listed = await members(leader)
-        while not all(member.clientURLs for member in listed.values()):
-            listed = await members(leader)
-        wiped = next(node for node in whole.running if node is not leader)
+        commands = await whole.write(leader, 20)
+        await leader.published_members()
+        wiped = whole.follower(leader)
         own = wiped.api.roles[-1].member_id
         wiped.end(signal.SIGKILL)
         shutil.rmtree(wiped.directory / "data")
@@ -244,7 +215,7 @@ async def test_a_wiped_member_that_joins_gets_a_new_id() -> None:
         wiped.config = replace(wiped.config, initial_cluster_state="existing")
         wiped.start()
         await until(lambda: wiped.bodies() == commands)
-        listed = await members(leader)
+        listed = await leader.members()
         assert own not in listed
         assert len(listed) == 3
         await until(lambda: not wiped.api.roles[-1].is_learner)

@@ -16,10 +16,14 @@ from quorate.consensus.recovery.replacement import Grant, ReplacementClaim
 from quorate.consensus.start import bootstrap
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from tests.consensus.local_member import SEGMENT_BYTES, config_for, member
+from tests.consensus.local_member import (
+    SEGMENT_BYTES,
+    TWO,
+    config_for,
+    member,
+    other_id,
+)
 from tests.consensus.start.starts import nobody
-
-TWO = "default=http://localhost:2380,other=http://localhost:1"
 
 
 def marked(tmp_path: Path, **settings: Any) -> Config:
@@ -32,7 +36,7 @@ def marked(tmp_path: Path, **settings: Any) -> Config:
 
 async def test_a_heartbeat_that_proves_a_loss_marks_the_log(tmp_path: Path) -> None:
     async with member(tmp_path, initial_cluster=TWO) as driver:
-        (other,) = driver.membership.members.keys() - {driver.member_id}
+        other = other_id(driver)
         driver.enqueue([Heartbeat(other, driver.member_id, 1, 7, 0)])
         driver.turn()
         assert isinstance(driver.failure.exception(), DamagedLog)

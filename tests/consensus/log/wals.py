@@ -21,6 +21,7 @@ def entries(first: int, last: int, term: int = 1, size: int = 20) -> list[Entry]
     return [Entry(i, term, BATCH, b"%d/%d:" % (i, term) + b"x" * size) for i in range(first, last + 1)]
 
 
-def fill(wal: Wal) -> None:
-    for index in range(1, 100):
+def fill(wal: Wal, last: int = 99) -> None:
+    """Append large entries one by one. A segment holds about fifteen."""
+    for index in range(1, last + 1):
         wal.append(entries(index, index, size=8000), HardState(1, 9, 0))

@@ -13,11 +13,15 @@ from quorate.consensus.raft.messages import Append, Commit, Heartbeat, ReadResp
 FOLLOWERS = (2, 3, 4, 5)
 
 
-class HeldWire:
+class Wire:
+    """The network and the timers behind both kinds of delay."""
+
     def __init__(self):
         self.sent = []
         self.flushes = 0
         self.timers = []
+        self.news = CommitNews(self, self.later)
+        self.quorum = ReadQuorum(self, self.later)
 
     def send(self, message):
         self.sent.append(message)
@@ -28,12 +32,6 @@ class HeldWire:
     def later(self, _seconds, callback):
         self.timers.append(callback)
         return SimpleNamespace(cancel=lambda: self.timers.remove(callback))
-
-
-class Wire(HeldWire):
-    def __init__(self) -> None:
-        super().__init__()
-        self.news = CommitNews(self, self.later)
 
 
 @pytest.fixture
@@ -89,11 +87,7 @@ def test_a_read_answer_follows_the_commit_index_that_it_needs(wire: Wire) -> Non
     assert [commit(2, 5), answer] == wire.sent
 
 
-class Leader(HeldWire):
-    def __init__(self):
-        super().__init__()
-        self.quorum = ReadQuorum(self, self.later)
-
+class Leader(Wire):
     def ask(self, seq):
         """The members that get the round at once."""
         self.sent.clear()

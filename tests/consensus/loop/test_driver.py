@@ -15,19 +15,25 @@ from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.messages import AppliedKind, ClusterOp
-from tests.consensus.local_member import bodies, local_member, member, put
+from tests.consensus.local_member import (
+    TWO,
+    bodies,
+    connected_api,
+    local_member,
+    member,
+    neighbours,
+    put,
+)
 
 
 async def test_a_chunk_reaches_storage_through_the_log(tmp_path: Path) -> None:
-    async with member(tmp_path) as driver:
-        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened)
-            api.propose(b"a", b"b")
-            await until(lambda: storage.state)
-            assert [put(b"a") + put(b"b")] == bodies(storage.state)
-            assert driver.membership.cluster_id == 0xCDF818194E3A8C32 == storage.starts[0][0]
-            assert driver.member_id == 0x8E9E05C52164694D == storage.starts[0][1]
-            assert int(AppliedKind.NOOP) == storage.kinds[0]
+    async with member(tmp_path) as driver, neighbours(tmp_path) as (storage, api):
+        api.propose(b"a", b"b")
+        await until(lambda: storage.state)
+        assert [put(b"a") + put(b"b")] == bodies(storage.state)
+        assert driver.membership.cluster_id == 0xCDF818194E3A8C32 == storage.starts[0][0]
+        assert driver.member_id == 0x8E9E05C52164694D == storage.starts[0][1]
+        assert int(AppliedKind.NOOP) == storage.kinds[0]
 
 
 async def test_a_member_is_published_without_waiting_for_a_tick(tmp_path: Path) -> None:
@@ -45,16 +51,15 @@ async def test_a_member_is_published_once_its_name_is_in_the_log(tmp_path: Path)
 
 
 async def test_reads_see_the_writes_before_them(tmp_path: Path) -> None:
-    async with member(tmp_path):
-        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened and storage.starts)
-            for i in range(50):
-                api.propose(b"%d" % i)
-                await grown(storage.state, i + 1)
-                index = storage.state[i].index
-                api.read(b"r")
-                await grown(storage.reads, i + 1)
-                assert storage.reads[i][0] >= index
+    async with member(tmp_path), neighbours(tmp_path) as (storage, api):
+        await until(lambda: storage.starts)
+        for i in range(50):
+            api.propose(b"%d" % i)
+            await grown(storage.state, i + 1)
+            index = storage.state[i].index
+            api.read(b"r")
+            await grown(storage.reads, i + 1)
+            assert storage.reads[i][0] >= index
 
 
 async def test_metrics_have_etcds_names(tmp_path: Path) -> None:
@@ -65,8 +70,8 @@ async def test_metrics_have_etcds_names(tmp_path: Path) -> None:
         peers = Peers(loop, settings, driver.membership, set(), lambda: driver, lambda: None)
         receiver = SnapshotReceiver(loop, tmp_path, driver.install_snapshot)
         metrics = ConsensusMetrics(made, peers, receiver, RoundTrips(peers), None)
-        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened and len(storage.kinds) >= 3)
+        async with neighbours(tmp_path) as (storage, api):
+            await until(lambda: len(storage.kinds) >= 3)
             promote = rpc.MemberPromoteRequest(ID=driver.member_id).SerializeToString()
             calls.perform(ClusterOp.MEMBER_PROMOTE, promote, lambda _outcome: None)
             api.request_metrics()
@@ -103,52 +108,41 @@ async def test_a_blocked_neighbour_causes_only_one_pending_retry(tmp_path, monke
 
 
 async def test_a_full_disk_rejects_writes_until_it_has_space(tmp_path: Path) -> None:
-    async with member(tmp_path) as driver:
-        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened and storage.starts)
-            has_space = driver.wal.has_space
-            driver.wal.has_space = lambda: False  # type: ignore[method-assign]
-            await until(lambda: not driver.space.has_space)
-            chunk = api.propose(b"x")
-            await until(lambda: api.refusals)
-            assert [(chunk, errors.NO_SPACE.id)] == api.refusals
-            driver.wal.has_space = has_space  # type: ignore[method-assign]
-            await until(lambda: driver.space.has_space)
-            api.propose(b"y")
-            await until(lambda: storage.state)
+    async with member(tmp_path) as driver, neighbours(tmp_path) as (storage, api):
+        await until(lambda: storage.starts)
+        has_space = driver.wal.has_space
+        driver.wal.has_space = lambda: False  # type: ignore[method-assign]
+        await until(lambda: not driver.space.has_space)
+        chunk = api.propose(b"x")
+        await until(lambda: api.refusals)
+        assert [(chunk, errors.NO_SPACE.id)] == api.refusals
+        driver.wal.has_space = has_space  # type: ignore[method-assign]
+        await until(lambda: driver.space.has_space)
+        api.propose(b"y")
+        await until(lambda: storage.state)
 
 
 async def test_chunks_wait_for_a_leader_and_are_rejected_after_a_timeout(tmp_path: Path) -> None:
-    urls = "default=http://localhost:2380,other=http://localhost:1"
-    async with member(tmp_path, initial_cluster=urls) as driver:
-        with FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened)
-            driver.proposals._timeout_s = 0.1
-            chunk = api.propose(b"x")
-            await until(lambda: api.refusals)
-            assert [(chunk, errors.TIMEOUT.id)] == api.refusals
-            assert driver.core.role is not RaftRole.LEADER
+    async with member(tmp_path, initial_cluster=TWO) as driver, connected_api(tmp_path) as api:
+        driver.proposals._timeout_s = 0.1
+        chunk = api.propose(b"x")
+        await until(lambda: api.refusals)
+        assert [(chunk, errors.TIMEOUT.id)] == api.refusals
+        assert driver.core.role is not RaftRole.LEADER
 
 
 async def test_members_and_status_are_answered(tmp_path: Path) -> None:
-    async with member(tmp_path):
-        with FakeStorage(tmp_path, []) as storage, FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened and storage.starts)
-            await until(lambda: len(storage.kinds) >= 3)
-            for linearizable in (False, True):
-                request = rpc.MemberListRequest(linearizable=linearizable)
-                number = api.call(ClusterOp.MEMBER_LIST, request.SerializeToString())
-                await grown(api.replies, len(api.replies) + 1)
-                error_id, body = api.replies[number]
-                assert 0 == error_id
-                (one,) = rpc.MemberListResponse.FromString(body).members
-                assert (0x8E9E05C52164694D, "default") == (one.ID, one.name)
-                assert ["http://localhost:2379"] == list(one.clientURLs)
-            number = api.call(ClusterOp.STATUS)
-            await until(lambda: number in api.replies)
-            status = rpc.StatusResponse.FromString(api.replies[number][1])
-            assert (0x8E9E05C52164694D, False) == (status.leader, status.isLearner)
-            assert status.raftIndex >= 3
-            number = api.call(ClusterOp.MOVE_LEADER, rpc.MoveLeaderRequest(targetID=5).SerializeToString())
-            await until(lambda: number in api.replies)
-            assert errors.BAD_LEADER_TRANSFEREE.id == api.replies[number][0]
+    async with member(tmp_path), neighbours(tmp_path) as (storage, api):
+        await grown(storage.kinds, 3)
+        for linearizable in (False, True):
+            error_id, body = await api.call(ClusterOp.MEMBER_LIST, rpc.MemberListRequest(linearizable=linearizable))
+            assert 0 == error_id
+            (one,) = rpc.MemberListResponse.FromString(body).members
+            assert (0x8E9E05C52164694D, "default") == (one.ID, one.name)
+            assert ["http://localhost:2379"] == list(one.clientURLs)
+        _, body = await api.call(ClusterOp.STATUS)
+        status = rpc.StatusResponse.FromString(body)
+        assert (0x8E9E05C52164694D, False) == (status.leader, status.isLearner)
+        assert status.raftIndex >= 3
+        error_id, _ = await api.call(ClusterOp.MOVE_LEADER, rpc.MoveLeaderRequest(targetID=5))
+        assert errors.BAD_LEADER_TRANSFEREE.id == error_id

@@ -84,8 +84,7 @@ def test_all_chunks_of_one_turn_become_one_entry(member: ProposingMember) -> Non
     member.add(chunk(1), chunk(2))
     member.turn()
     member.turn()
-    member.add(chunk(3))
-    member.turn()
+    member.write(3)
     assert member.proposed == [[1, 2], [3]]
     assert member.entries[0][0] == 101
 
@@ -105,8 +104,7 @@ def test_without_a_leader_chunks_wait_in_order(member: ProposingMember, refusal:
     member.turn()
     assert member.proposals.waiting == 2
     member.refusal = None
-    member.add(chunk(3))
-    member.turn()
+    member.write(3)
     assert member.proposed == []
     member.find_leader()
     assert member.proposed == [[1, 2, 3]]
@@ -142,8 +140,7 @@ def test_expired_chunks_are_rejected_and_never_proposed(member: ProposingMember)
     member.refusal = Refusal.NO_LEADER
     member.add(chunk(1))
     member.now = 3.0
-    member.add(chunk(2))
-    member.turn()
+    member.write(2)
     member.proposals.expire(TIMEOUT_S)
     assert member.worker.refused() == []
     member.proposals.expire(TIMEOUT_S + 1)
@@ -168,8 +165,7 @@ def test_a_refusal_of_an_unknown_or_old_entry_changes_nothing(member: ProposingM
     member.add(chunk(1))
     member.turn(is_sole_voter=True)
     member.proposals.refused(member.entries[0][0], Refusal.OVERLOADED)
-    member.add(chunk(2))
-    member.turn()
+    member.write(2)
     member.proposals.expire(TIMEOUT_S + 1)
     member.proposals.refused(member.entries[1][0], Refusal.OVERLOADED)
     assert member.worker.sent == []
@@ -177,9 +173,7 @@ def test_a_refusal_of_an_unknown_or_old_entry_changes_nothing(member: ProposingM
 
 def test_the_memory_of_sent_entries_is_limited(member: ProposingMember, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(under_test, "SENT_BYTES_MAX", 2 * len(chunk(1)))
-    for number in (1, 2, 3):
-        member.add(chunk(number))
-        member.turn()
+    member.write(1, 2, 3)
     for ref, _ in member.entries:
         member.proposals.refused(ref, Refusal.OVERLOADED)
     assert member.worker.refused() == [(2, FULL), (3, FULL)]
@@ -337,8 +331,7 @@ def test_a_decision_of_a_leaders_storage_holds_only_in_its_term(member, bound, t
     assert member.proposals.waiting == 0
 
 
-def test_a_chunk_that_waited_in_the_socket_is_proposed_only_if_it_is_still_wanted() -> None:
-    member = ProposingMember()
+def test_a_chunk_that_waited_in_the_socket_is_proposed_only_if_it_is_still_wanted(member: ProposingMember) -> None:
     for number in (1, 2):
         member.wanted[chunk(number)[: CHUNK.size]] = chunk(number)
         member.proposals.add_delayed(member.worker.channel, chunk(number), member.now)
@@ -346,4 +339,4 @@ def test_a_chunk_that_waited_in_the_socket_is_proposed_only_if_it_is_still_wante
     assert [] == member.entries
     member.give_up(1)
     member.answer()
-    assert [[2, 3]] == [chunks for _, chunks in member.entries]
+    assert [[2, 3]] == member.proposed

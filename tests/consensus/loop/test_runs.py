@@ -18,31 +18,34 @@ from harness.deadlines import until
 from harness.fakes.neighbours import FakeApi, FakeStorage, NoNetwork, grown
 from quorate.consensus.loop import retention as retention_of
 from quorate.consensus.loop.driver import Driver
-from quorate.consensus.members.membership import Member, pack_newcomer
+from quorate.consensus.members.membership import Member
 from quorate.consensus.peers.frames import CallReply, ForwardedCall
 from quorate.consensus.raft.messages import (
     NOBODY,
-    ConfChange,
-    ConfChangeKind,
     EntryKind,
     Forward,
     ForwardRefused,
     Heartbeat,
     Refusal,
 )
-from quorate.consensus.raft.messages import Role as RaftRole
 from quorate.consensus.recovery.replacement import ReplacementClaim
 from quorate.proto import rpc_pb2 as rpc
 from quorate.wire import errors
 from quorate.wire.messages import APPLIED, CLUSTER_CALL, STORAGE_HELLO, ClusterOp, Kind, Origin, pack_chunk
-from tests.consensus.local_member import local_member, member, put
-
-TWO = "default=http://localhost:2380,other=http://localhost:1"
+from tests.consensus.local_member import (
+    TWO,
+    connected_api,
+    local_member,
+    member,
+    other_id,
+    propose_addition,
+    put,
+)
 
 
 def told_of_a_leader(driver: Driver) -> int:
     """Make the other of two members the leader, although it is not running."""
-    (other,) = driver.membership.members.keys() - {driver.member_id}
+    other = other_id(driver)
     driver.enqueue([Heartbeat(other, driver.member_id, 1, 0, 0)])
     driver.turn()
     assert driver.core.leader_id == other
@@ -98,8 +101,7 @@ async def test_a_write_waits_for_the_stream_to_a_known_leader_and_a_call_does_no
             batches = [forward for forward in sent_by(driver, Forward) if forward.kind == EntryKind.BATCH]
             return [len(batches), len(sent_by(driver, ForwardedCall))]
 
-        with FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened)
+        async with connected_api(tmp_path) as api:
             made.calls.perform(ClusterOp.MEMBER_REMOVE, rpc.MemberRemoveRequest(ID=5).SerializeToString(), [].append)
             api.propose(b"x")
             await until(lambda: driver.proposals.waiting or sent()[0])
@@ -165,20 +167,14 @@ async def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytes
         clock = count(1000).__next__  # each second has its own ids
         monkeypatch.setattr("quorate.wire.system.clock", SimpleNamespace(**vars(time) | {"time": clock}))
         with FakeStorage(tmp_path, []):
-            await until(lambda: driver.core.commit_index > 0)
             learner = Member(5, ("http://localhost:1",), is_learner=True)
-            change = [ConfChange(ConfChangeKind.ADD_LEARNER, 5)]
-            assert driver.core.propose_conf_change(change, pack_newcomer(learner)) is None
+            await propose_addition(driver, learner)
             answers: list[Future[tuple[HTTPStatus, bytes]]] = [Future(), Future()]
-            driver.turn()
             await until(lambda: 5 in driver.membership.members)
             for answer in answers:
                 made.replacing._decide(ReplacementClaim(0, 5, learner.peer_urls), answer)
             await until(lambda: all(answer.done() for answer in answers))
-            assert [status for status, _ in map(Future.result, answers)] == [
-                HTTPStatus.OK,
-                HTTPStatus.SERVICE_UNAVAILABLE,
-            ]
+            assert [HTTPStatus.OK, HTTPStatus.SERVICE_UNAVAILABLE] == [answer.result()[0] for answer in answers]
             granted = json.loads(answers[0].result()[1])["id"]
             assert driver.membership.members.keys() == {driver.member_id, granted}
 
@@ -186,10 +182,7 @@ async def test_a_member_is_replaced_only_once(tmp_path: Path, monkeypatch: pytes
 async def test_a_restarted_member_reaches_members_whose_addition_is_uncommitted(tmp_path: Path) -> None:
     newcomer = Member(5, ("http://localhost:1",))
     async with member(tmp_path) as driver:
-        await until(lambda: driver.core.role is RaftRole.LEADER and driver.core.commit_index > 0)
-        change = [ConfChange(ConfChangeKind.ADD_VOTER, 5)]
-        assert driver.core.propose_conf_change(change, pack_newcomer(newcomer)) is None
-        driver.turn()
+        await propose_addition(driver, newcomer)
     async with member(tmp_path) as driver:
         assert 5 in driver.core.conf_state.voters
         assert driver.members.member(5) == newcomer
@@ -197,21 +190,19 @@ async def test_a_restarted_member_reaches_members_whose_addition_is_uncommitted(
 
 
 async def test_a_read_without_an_answer_of_the_leader_is_rejected_in_time(tmp_path: Path) -> None:
-    async with member(tmp_path, initial_cluster=TWO) as driver:
-        with FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened)
-            other = told_of_a_leader(driver)
-            driver.reads._timeout_s = 0.1
-            chunk = api.read(b"x")
+    async with member(tmp_path, initial_cluster=TWO) as driver, connected_api(tmp_path) as api:
+        other = told_of_a_leader(driver)
+        driver.reads._timeout_s = 0.1
+        chunk = api.read(b"x")
 
-            def refused() -> bool:
-                driver.enqueue([Heartbeat(other, driver.member_id, driver.core.term, 0, 0)])
-                return bool(api.refusals)
+        def refused() -> bool:
+            driver.enqueue([Heartbeat(other, driver.member_id, driver.core.term, 0, 0)])
+            return bool(api.refusals)
 
-            await until(refused)
-            assert driver.core.leader_id != NOBODY
-            assert [(chunk, errors.TIMEOUT.id)] == api.refusals
-            assert not driver.reads._requested
+        await until(refused)
+        assert driver.core.leader_id != NOBODY
+        assert [(chunk, errors.TIMEOUT.id)] == api.refusals
+        assert not driver.reads._requested
 
 
 async def test_a_full_disk_keeps_the_log_longer_and_does_not_end_the_member(tmp_path, monkeypatch):

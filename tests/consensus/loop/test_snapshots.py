@@ -4,11 +4,10 @@ import asyncio
 import errno
 import os
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import google_crc32c
 import pytest
@@ -19,7 +18,7 @@ from quorate.consensus.loop.driver import Driver
 from quorate.consensus.loop.replica import Replica, Times
 from quorate.consensus.loop.snapshots import PIN_PATIENCE_S, RETRY_S, SNAPSHOT_LIFETIME_S, Pin, SnapshotSender
 from quorate.consensus.loop.storage_stream import StreamState
-from quorate.consensus.members.membership import KnownMembers, Member, Membership, pack_newcomer
+from quorate.consensus.members.membership import KnownMembers, Member, Membership
 from quorate.consensus.peers import snapshot_transfer
 from quorate.consensus.peers.frames import PeerMessage, SnapshotAck, SnapshotChunk, SnapshotEnd, SnapshotStart
 from quorate.consensus.peers.handshake import SNAPSHOT, Hello
@@ -30,10 +29,22 @@ from quorate.consensus.peers.snapshot_transfer import (
     delete_received,
     received_path,
 )
-from quorate.consensus.raft.messages import ConfChange, ConfChangeKind, ConfState
-from quorate.consensus.raft.messages import Role as RaftRole
+from quorate.consensus.raft.messages import ConfState
 from quorate.consensus.raft.progress import Progress
-from tests.consensus.local_member import member
+from tests.consensus.local_member import member, propose_addition
+
+
+def image_of(driver: Driver, path: Path) -> Snapshot:
+    path.write_bytes(b"image")
+    return Snapshot(1, 1, path, driver.membership, 0.0, 5)
+
+
+def sender_of(core: Any, directory: Path, stream: Any = None) -> SnapshotSender:
+    """The sender of member 9 to member 5, without a driver. Its timers never fire."""
+    membership = Membership(7, 0, ConfState((9, 5)), {})
+    replica = Replica(9, 1, 0, core, KnownMembers(membership), NoNetwork(), Times(0.1, 1.0), lambda: None)
+    loop: Any = SimpleNamespace(call_later=lambda *_call: None)
+    return SnapshotSender(loop, replica, stream, lambda _index: membership, directory)
 
 
 def test_only_received_snapshots_up_to_the_applied_index_are_deleted(tmp_path: Path) -> None:
@@ -49,8 +60,7 @@ async def test_a_new_snapshot_at_the_same_index_is_kept_when_the_old_one_goes(tm
         snapshots = driver.snapshots
         await until(lambda: driver.seen_index >= 1)
         path = tmp_path / f"{1:016x}.image.db"
-        path.write_bytes(b"image")
-        snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+        snapshots._snapshot = image_of(driver, path)
         with monkeypatch.context() as patch:
             patch.setattr(snapshots, "_stream", SimpleNamespace(incarnation=7))
             snapshots._requested_of = 7  # storage writes another snapshot under the same name
@@ -67,8 +77,7 @@ async def test_an_old_snapshot_is_dropped_if_storage_ends_before_the_next_one(tm
     async with member(tmp_path) as driver:
         snapshots = driver.snapshots
         path = tmp_path / f"{1:016x}.image.db"
-        path.write_bytes(b"image")
-        snapshots._snapshot = Snapshot(1, 1, path, driver.membership, 0.0, 5)
+        snapshots._snapshot = image_of(driver, path)
         snapshots._requested_of = 7  # the name now belongs to another snapshot
         snapshots.tick(1e9)
         assert not path.exists()
@@ -77,11 +86,10 @@ async def test_an_old_snapshot_is_dropped_if_storage_ends_before_the_next_one(tm
 
 async def test_a_snapshot_requested_before_storage_connects_is_requested_again(tmp_path, monkeypatch):
     async with member(tmp_path) as driver:
-        loop = asyncio.get_running_loop()
         snapshots = driver.snapshots
         later: list[tuple[object, ...]] = []
         with monkeypatch.context() as patch:
-            patch.setattr(loop, "call_later", lambda *call: later.append(call))
+            patch.setattr(asyncio.get_running_loop(), "call_later", lambda *call: later.append(call))
             snapshots.send(5)
         assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
 
@@ -112,12 +120,7 @@ async def test_a_snapshot_older_than_the_members_log_is_not_sent_again(tmp_path,
         sent: list[int] = []
         asked: list[bool] = []
         monkeypatch.setattr(snapshots, "_start_streams", lambda image: sent.append(image.index))
-
-        def request_snapshot() -> bool:
-            asked.append(True)
-            return True
-
-        monkeypatch.setattr(driver.stream, "request_snapshot", request_snapshot)
+        monkeypatch.setattr(driver.stream, "request_snapshot", lambda: asked.append(True) or True)
         snapshots.send(5, 6)
         assert ([6], []) == (sent, asked)
         snapshots.send(5, 7)
@@ -131,10 +134,7 @@ def test_the_log_behind_a_snapshot_is_kept_until_the_member_has_caught_up(tmp_pa
     )
     core.report_snapshot = lambda *_report: None
     stream = SimpleNamespace(request_snapshot=lambda: True, incarnation=1, durable_index=6)
-    membership = Membership(7, 0, ConfState((9, 5)), {})
-    replica: Any = Replica(9, 1, 0, core, KnownMembers(membership), NoNetwork(), Times(0.1, 1.0), lambda: None)
-    loop: Any = SimpleNamespace(call_later=lambda *_call: None)
-    snapshots = SnapshotSender(loop, replica, stream, lambda _index: membership, tmp_path)
+    snapshots = sender_of(core, tmp_path, stream)
     held = [snapshots.held_index()]
     snapshots.send(5)
     held.append(snapshots.held_index())
@@ -152,18 +152,10 @@ def test_the_log_behind_a_snapshot_is_kept_until_the_member_has_caught_up(tmp_pa
     assert not path.exists()
 
 
-def image_of(driver: Driver, path: Path) -> Snapshot:
-    path.write_bytes(b"image")
-    return Snapshot(1, 1, path, driver.membership, 0.0, 5)
-
-
 async def test_a_voter_needed_for_its_own_addition_gets_a_snapshot(tmp_path: Path) -> None:
     async with member(tmp_path) as driver:
-        await until(lambda: driver.core.role is RaftRole.LEADER and driver.core.commit_index > 0)
         newcomer = Member(5, ("http://localhost:1",))
-        change = [ConfChange(ConfChangeKind.ADD_VOTER, 5)]
-        assert driver.core.propose_conf_change(change, pack_newcomer(newcomer)) is None
-        driver.turn()
+        await propose_addition(driver, newcomer)
         assert 5 not in driver.membership.members  # without this member, nothing can be committed
         snapshots = driver.snapshots
         snapshots._targets.add(5)
@@ -173,41 +165,21 @@ async def test_a_voter_needed_for_its_own_addition_gets_a_snapshot(tmp_path: Pat
 
 async def test_sending_a_snapshot_to_an_unknown_member_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with member(tmp_path) as driver:
-        loop = asyncio.get_running_loop()
         snapshots = driver.snapshots
         later: list[tuple[object, ...]] = []
         with monkeypatch.context() as patch:
-            patch.setattr(loop, "call_later", lambda *call: later.append(call))
+            patch.setattr(asyncio.get_running_loop(), "call_later", lambda *call: later.append(call))
             snapshots._targets.add(5)
             snapshots._start_streams(image_of(driver, tmp_path / "image"))
         assert [(RETRY_S, snapshots._report, 5, False, 0)] == later
 
 
-@dataclass
-class Frames:
-    """A stream with a snapshot of two chunks."""
-
-    pieces: tuple[bytes, bytes]
-    membership: Any
-    sent: list[PeerMessage]
-    told: int = 0
-
-    def send(self, message: PeerMessage) -> None:
-        self.sent.append(message)
-
-    def receive(self) -> PeerMessage:
-        first, second = self.pieces
-        described = Described(7, 1, len(first) + len(second), "0" * 32, self.membership)
-        self.told += 1
-        match self.told:
-            case 1:
-                return SnapshotStart(2, 1, 1, described.pack())
-            case 2:
-                return SnapshotChunk(2, 1, 1, 0, google_crc32c.value(first), first)
-            case 3:
-                return SnapshotChunk(2, 1, 1, len(first), google_crc32c.value(second), second)
-            case _:
-                return SnapshotEnd(2, 1, 1, google_crc32c.value(first + second))
+def frames_of(first: bytes, second: bytes, membership: Membership) -> Iterator[PeerMessage]:
+    """The stream of a snapshot of two chunks."""
+    yield SnapshotStart(2, 1, 1, Described(7, 1, len(first) + len(second), "0" * 32, membership).pack())
+    yield SnapshotChunk(2, 1, 1, 0, google_crc32c.value(first), first)
+    yield SnapshotChunk(2, 1, 1, len(first), google_crc32c.value(second), second)
+    yield SnapshotEnd(2, 1, 1, google_crc32c.value(first + second))
 
 
 @pytest.mark.parametrize("name", ["fdatasync", "fsync"])
@@ -217,7 +189,10 @@ async def test_a_snapshot_with_a_failed_disk_write_is_not_installed(tmp_path, mo
         directory = tmp_path / "images"
         directory.mkdir()
         snapshots = SnapshotReceiver(asyncio.get_running_loop(), directory, driver.install_snapshot)
-        frames = Frames((b"a" * 100, b"b" * 100), driver.membership, [])
+        sent: list[PeerMessage] = []
+        stream = SimpleNamespace(
+            send=sent.append, receive=frames_of(b"a" * 100, b"b" * 100, driver.membership).__next__
+        )
         hello = Hello(SNAPSHOT, driver.membership.cluster_id, 2, 1)
         failures = [OSError(errno.EIO, "Input/output error")]
         real: Callable[[int], None] = getattr(os, name)
@@ -231,17 +206,15 @@ async def test_a_snapshot_with_a_failed_disk_write_is_not_installed(tmp_path, mo
             patch.setattr(snapshot_transfer, "SYNC_BYTES", 50)
             patch.setattr(os, name, sync)
             with pytest.raises(OSError, match=r"No such file|Input/output"):
-                await asyncio.to_thread(snapshots._receive_file, cast("Any", frames), hello)
+                await asyncio.to_thread(snapshots._receive_file, stream, hello)
         assert not failures
         assert not list(directory.iterdir())
-        assert all(isinstance(message, SnapshotAck) and message.offset < 200 for message in frames.sent)
+        assert all(isinstance(message, SnapshotAck) and message.offset < 200 for message in sent)
 
 
 def pinned(directory: Path, progress: dict[int, Progress], indexes: dict[int, int]) -> SnapshotSender:
     """A sender with pins at `indexes` since the time 0, in a log that ends at 30."""
-    core, members = SimpleNamespace(progress=lambda: progress), KnownMembers(Membership(7, 0, ConfState(), {}))
-    replica = Replica(9, 1, 0, core, members, NoNetwork(), Times(0.1, 1.0), lambda: None)
-    sender = SnapshotSender(None, replica, None, None, directory)
+    sender = sender_of(SimpleNamespace(progress=lambda: progress), directory)
     sender._pins = {member_id: Pin(index, 30, PIN_PATIENCE_S) for member_id, index in indexes.items()}
     return sender
 

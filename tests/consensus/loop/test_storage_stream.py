@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,7 @@ from harness.deadlines import until
 from harness.fakes.neighbours import Applied, FakeApi, FakeStorage, grown
 from quorate.node.process.lifecycle import OperatorError
 from quorate.wire.versions import CLUSTER_VERSION
-from tests.consensus.local_member import bodies, is_led, member, put
+from tests.consensus.local_member import bodies, connected_api, member, put
 
 
 def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Path) -> None:
@@ -46,15 +45,13 @@ def test_acknowledged_entries_survive_a_crash_and_storage_continues(tmp_path: Pa
 
 async def test_a_restarted_storage_gets_its_lost_entries_again(tmp_path: Path) -> None:
     state: list[Applied] = []
-    async with member(tmp_path):
-        with FakeApi(tmp_path) as api:
-            await until(lambda: api.channel.opened)
-            for generation in range(5):
-                durable = state[len(state) // 2].index - 1 if state else 0
-                with FakeStorage(tmp_path, state, durable):
-                    for i in range(20):
-                        api.propose(b"%d.%d" % (generation, i))
-                    await grown(state, 20 * (generation + 1))
+    async with member(tmp_path), connected_api(tmp_path) as api:
+        for generation in range(5):
+            durable = state[len(state) // 2].index - 1 if state else 0
+            with FakeStorage(tmp_path, state, durable):
+                for i in range(20):
+                    api.propose(b"%d.%d" % (generation, i))
+                await grown(state, 20 * (generation + 1))
     assert [put(b"%d.%d" % (g, i)) for g in range(5) for i in range(20)] == bodies(state)
 
 
@@ -66,7 +63,7 @@ async def test_storage_may_be_ahead_of_its_greeting_after_consensus_restarts(tmp
             api.roles.clear()  # announcements of the previous consensus are void
             async with member(tmp_path, hasten=False, election_timeout=300) as driver:
                 await grown(storage.starts, generation + 1)
-                await until(partial(is_led, api))
+                await until(lambda: api.roles and api.roles.pop().is_leader)
                 for i in range(10):
                     api.propose(b"%d.%d" % (generation, i))
                 await grown(storage.state, 10 * (generation + 1))

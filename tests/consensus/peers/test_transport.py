@@ -15,7 +15,6 @@ from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -33,10 +32,10 @@ from quorate.node.settings.config import Config
 from quorate.node.tls import contexts, policy
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.wire import levels
+from tests.node.tls.sides import LOCAL, peer_files
 
 REFUSED = "rejected connection on peer endpoint"
 FAILED = "failed to dial peer"
-LOCAL = ("localhost", "127.0.0.1")
 
 
 @pytest.fixture
@@ -56,23 +55,6 @@ class End:
     def beat(self, to: int, commit: int = 0) -> None:
         self.peers.send(Heartbeat(self.number, to, 1, commit, 0))
         self.peers.flush()
-
-
-def files_of(authority: Authority, cert: str, key: str, **settings: Any) -> policy.TlsSettings:
-    given: dict[str, Any] = {
-        "data_dir": str(authority.directory / "m"),
-        "peer_cert_file": cert,
-        "peer_key_file": key,
-        "peer_trusted_ca_file": str(authority.ca_file),
-        "peer_client_cert_auth": True,
-        **settings,
-    }
-    return policy.peer_side(Config(**given))
-
-
-def good_files(authority: Authority, name: str, **settings: Any) -> policy.TlsSettings:
-    cert, key, _ = authority.files(name, Subject(name, LOCAL), Purpose.PEER)
-    return files_of(authority, cert, key, **settings)
 
 
 PLAIN = policy.peer_side(Config(data_dir="unused"))
@@ -107,14 +89,9 @@ async def connected(*sides: policy.TlsSettings) -> AsyncIterator[list[End]]:
     membership = replace(Membership.founded(list(members.values())), members=members)
     ends = []
     for number, (files, (listener, _)) in enumerate(zip(sides, listeners, strict=True), 1):
-        settings = PeerSettings(
-            number,
-            2.0,
-            5000,
-            contexts.DialContexts(files).context,
-            contexts.server_context(files) if files.enabled else None,
-            partial(policy.check_peer, files),
-        )
+        dialling = contexts.DialContexts(files).context
+        serving = contexts.server_context(files) if files.enabled else None
+        settings = PeerSettings(number, 2.0, 5000, dialling, serving, partial(policy.check_peer, files))
         ends.append(end_of(loop, settings, membership, (listener, files.enabled)))
     try:
         yield ends
@@ -136,10 +113,14 @@ async def active(one: End, other: End) -> None:
     await until(lambda: one.peers.active_since(other.number) is not None)
 
 
+async def both_active(one: End, other: End) -> None:
+    await active(one, other)
+    await active(other, one)
+
+
 async def test_members_with_certificates_exchange_messages(authority: Authority) -> None:
-    async with connected(good_files(authority, "one"), good_files(authority, "two")) as (one, two):
-        await active(one, two)
-        await active(two, one)
+    async with connected(peer_files(authority, "one"), peer_files(authority, "two")) as (one, two):
+        await both_active(one, two)
         one.beat(2)
         two.beat(1)
         entries = [Entry(index, 1, EntryKind.BATCH, b"v" * 1_000_000) for index in range(1, 21)]
@@ -174,7 +155,7 @@ def test_a_member_of_version_0_1_0_says_nothing_and_knows_level_0() -> None:
 
 
 async def test_round_trips_are_measured_on_plain_and_on_encrypted_connections(authority: Authority) -> None:
-    for sides in ((PLAIN, PLAIN), (good_files(authority, "one"), good_files(authority, "two"))):
+    for sides in ((PLAIN, PLAIN), (peer_files(authority, "one"), peer_files(authority, "two"))):
         async with connected(*sides) as (one, two):
             await active(one, two)
             trips = RoundTrips(one.peers)
@@ -203,8 +184,7 @@ async def test_members_with_generated_certificates_exchange_messages(tmp_path, c
     caplog.set_level(logging.WARNING, "quorate")
     sides = made("one"), made("two")
     async with connected(*sides) as (one, two):
-        await active(one, two)
-        await active(two, one)
+        await both_active(one, two)
         one.beat(2)
         two.beat(1)
         await heard_by(one, 1)
@@ -224,9 +204,8 @@ async def test_members_with_generated_certificates_exchange_messages(tmp_path, c
 
 async def test_a_plain_member_is_reached_by_one_with_certificates(authority, caplog):
     caplog.set_level(logging.WARNING, "quorate")
-    async with connected(good_files(authority, "one"), PLAIN) as (one, two):
-        await active(one, two)
-        await active(two, one)
+    async with connected(peer_files(authority, "one"), PLAIN) as (one, two):
+        await both_active(one, two)
         two.beat(1, commit=7)
         one.beat(2, commit=8)
         await heard_by(one, 1)
@@ -259,36 +238,21 @@ async def test_a_new_address_does_not_end_existing_connections() -> None:
         ("another name", "client certificate authentication failed", "EOF"),
     ],
 )
-async def test_a_bad_certificate_excludes_only_its_own_member(
-    authority: Authority,
-    tmp_path: Path,
-    caplog: pytest.LogCaptureFixture,
-    fault: str,
-    dialled_says: str,
-    dialling_says: str,
-) -> None:
+async def test_a_bad_certificate_excludes_only_its_own_member(authority, caplog, fault, dialled_says, dialling_says):
     now = datetime.now(UTC)
-    shown = {
-        "expired": (authority, LOCAL, now - 30 * DAY),
-        "not yet valid": (authority, LOCAL, now + 2 * DAY),
-        "another CA": (Authority(tmp_path, "other"), LOCAL, now),
-        "another host": (authority, ("10.9.8.7",), now),
-        "revoked": (authority, LOCAL, now),
-        "another name": (authority, LOCAL, now),
-    }
-    signer, hosts, at = shown[fault]
+    signer = Authority(authority.directory, "other") if fault == "another CA" else authority
+    hosts = ("10.9.8.7",) if fault == "another host" else LOCAL
+    at = {"expired": now - 30 * DAY, "not yet valid": now + 2 * DAY}.get(fault, now)
     cert, key, issued = signer.files("bad", Subject("bad", hosts), Purpose.PEER, DAY, at)
-    rules: dict[str, object] = (
-        {"peer_crl_file": authority.revoke(tmp_path / "crl.pem", issued)} if fault == "revoked" else {}
-    )
-    if fault == "another name":
-        rules = {"peer_cert_allowed_cn": ["one", "two"]}
+    rules = {
+        "revoked": {"peer_crl_file": authority.revoke(authority.directory / "crl.pem", issued)},
+        "another name": {"peer_cert_allowed_cn": ["one", "two"]},
+    }.get(fault, {})
     caplog.set_level(logging.WARNING, "quorate")
-    bad = files_of(signer, cert, key)
-    async with connected(good_files(authority, "one", **rules), good_files(authority, "two", **rules), bad) as ends:
+    bad = peer_files(signer, "unused", peer_cert_file=cert, peer_key_file=key)
+    async with connected(peer_files(authority, "one", **rules), peer_files(authority, "two", **rules), bad) as ends:
         one, two, three = ends
-        await active(one, two)
-        await active(two, one)
+        await both_active(one, two)
         await until(lambda: any(dialled_says in cause for cause in messages_of(caplog, REFUSED)))
         await until(lambda: any(dialling_says in cause for cause in messages_of(caplog, FAILED)))
         assert one.peers.active_since(3) is None
@@ -300,7 +264,7 @@ async def test_a_bad_certificate_excludes_only_its_own_member(
 async def test_the_log_names_plain_text_on_a_tls_port_and_the_reverse(authority, caplog):
     wanted = {"tls: first record does not look like a TLS handshake", "a TLS handshake on a port without TLS"}
     caplog.set_level(logging.WARNING, "quorate")
-    async with connected(good_files(authority, "one"), PLAIN) as (one, two):
+    async with connected(peer_files(authority, "one"), PLAIN) as (one, two):
         for number, said in ((1, b"GET /members HTTP/1.1\r\n\r\n"), (2, b"\x16\x03\x01\x02\x00")):
             port = int(one.peers.membership.members[number].peer_urls[0].rpartition(":")[2])
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -322,9 +286,8 @@ async def test_new_certificates_are_used_without_a_restart(authority: Authority)
             assert shown is not None
             return int(str(shown["serialNumber"]), 16)
 
-    async with connected(good_files(authority, "one"), good_files(authority, "two")) as (one, two):
-        await active(one, two)
-        await active(two, one)
+    async with connected(peer_files(authority, "one"), peer_files(authority, "two")) as (one, two):
+        await both_active(one, two)
         port = int(one.peers.membership.members[1].peer_urls[0].rpartition(":")[2])
         cert, key, _ = authority.files("asking", Subject("asking", LOCAL), Purpose.PEER)
         before = await asyncio.to_thread(serial, port, cert, key)
@@ -336,8 +299,7 @@ async def test_new_certificates_are_used_without_a_restart(authority: Authority)
 
 async def test_a_returning_member_answers_members_added_in_the_meantime() -> None:
     async with connected(PLAIN, PLAIN) as (added, away):
-        await active(added, away)
-        await active(away, added)
+        await both_active(added, away)
         known = away.peers.membership
         old = replace(known, members={2: known.members[2]})
         away.peers.update(old)

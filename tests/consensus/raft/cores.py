@@ -2,10 +2,12 @@
 
 import random
 from collections.abc import Sequence
+from typing import Any
 
 from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.log import limit_bytes
 from quorate.consensus.raft.messages import (
+    AppendAck,
     ConfState,
     Entry,
     EntryKind,
@@ -70,15 +72,44 @@ def reply(core: RaftCore, message: Message) -> list[Message]:
     return messages_of(settle(core))
 
 
-def make_leader(terms: Sequence[int] = (), **options: int) -> RaftCore:
-    """Member 1 as the leader of the next term. Its no-op is on no other disk yet."""
-    core = make_core(terms, conf=THREE, **options)
+def next_ready(core: RaftCore) -> Ready:
+    """The core's next duties, which are not carried out."""
+    ready = core.ready()
+    assert ready is not None
+    return ready
+
+
+def tick(core: RaftCore, count: int) -> None:
+    for _ in range(count):
+        core.tick()
+
+
+def campaigning(core: RaftCore) -> RaftCore:
+    """Start an election and complete its disk write."""
     core.campaign()
     settle(core)
-    core.step(VoteResp(2, 1, core.term, True))
-    settle(core)
+    return core
+
+
+def elected(core: RaftCore) -> RaftCore:
+    """Win the next election with the fewest votes: those of member 2, 3 and so on."""
+    campaigning(core)
+    for voter in core.conf_state.voters[1 : len(core.conf_state.voters) // 2 + 1]:
+        reply(core, VoteResp(voter, 1, core.term, True))
     assert core.role is Role.LEADER
     return core
+
+
+def make_leader(terms: Sequence[int] = (), **options: Any) -> RaftCore:
+    """Member 1 as the leader of the next term. Its no-op is on no other disk yet."""
+    return elected(make_core(terms, **options))
+
+
+def established_leader(**options: Any) -> RaftCore:
+    """Member 1 as the leader of term 1, after member 2 has acknowledged its no-op."""
+    leader = make_leader(**options)
+    reply(leader, AppendAck(2, 1, 1, 1))
+    return leader
 
 
 class ListStorage:

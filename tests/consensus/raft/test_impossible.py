@@ -25,7 +25,15 @@ from quorate.consensus.raft.messages import (
     SnapshotMeta,
     Vote,
 )
-from tests.consensus.raft.cores import THREE, entries_of, make_core, make_leader, settle
+from tests.consensus.raft.cores import (
+    THREE,
+    entries_of,
+    established_leader,
+    make_core,
+    make_leader,
+    settle,
+    tick,
+)
 
 
 def is_refused(core: RaftCore, message: Message) -> bool:
@@ -69,9 +77,7 @@ def test_an_acknowledgement_beyond_the_log_is_rejected() -> None:
 
 
 def test_a_read_round_cannot_be_confirmed_before_it_starts() -> None:
-    leader = make_leader()
-    leader.step(AppendAck(2, 1, 1, 1))
-    settle(leader)
+    leader = established_leader()
     assert is_refused(leader, HeartbeatAck(3, 1, 1, 5))
     leader.read_index(7)
     assert [] == [state for ready in settle(leader) for state in ready.read_states]
@@ -139,8 +145,7 @@ def test_pending_read_requests_of_a_member_are_limited() -> None:
 
 def test_a_member_without_voters_waits() -> None:
     core = make_core([], conf=ConfState())
-    for _ in range(100):
-        core.tick()
+    tick(core, 100)
     assert core.role is Role.FOLLOWER
 
 

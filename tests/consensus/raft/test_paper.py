@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import (
     Append,
     AppendAck,
@@ -20,7 +21,18 @@ from quorate.consensus.raft.messages import (
     Vote,
     VoteResp,
 )
-from tests.consensus.raft.cores import THREE, entries_of, make_core, make_leader, messages_of, reply, settle
+from tests.consensus.raft.cores import (
+    THREE,
+    campaigning,
+    entries_of,
+    make_core,
+    make_leader,
+    messages_of,
+    next_ready,
+    reply,
+    settle,
+    tick,
+)
 
 
 def test_5_1_a_higher_term_turns_any_role_into_a_follower() -> None:
@@ -38,8 +50,7 @@ def test_5_1_a_message_of_an_older_term_has_no_effect() -> None:
 def test_5_1_term_and_vote_are_durable_before_the_answer() -> None:
     core = make_core()
     core.step(Vote(2, 1, 3, 0, 0, False))
-    ready = core.ready()
-    assert ready is not None
+    ready = next_ready(core)
     assert ready.must_sync
     assert ready.hard_state is not None
     assert (ready.hard_state.term, ready.hard_state.vote) == (3, 2)
@@ -48,13 +59,17 @@ def test_5_1_term_and_vote_are_durable_before_the_answer() -> None:
     assert messages_of(settle(core)) == [VoteResp(1, 2, 3, True)]
 
 
-def test_5_2_follower_campaigns_after_its_election_timeout() -> None:
-    core = make_core()
+def ticks_until_campaign(core: RaftCore) -> int:
     ticks = 0
     while core.role is Role.FOLLOWER:
         core.tick()
         ticks += 1
-    assert 10 <= ticks < 20
+    return ticks
+
+
+def test_5_2_follower_campaigns_after_its_election_timeout() -> None:
+    core = make_core()
+    assert 10 <= ticks_until_campaign(core) < 20
     assert core.term == 1
 
 
@@ -63,11 +78,7 @@ def test_5_2_election_timeouts_are_spread() -> None:
         core = make_core()
         for _ in range(core_seed):
             core.step(Heartbeat(2, 1, core.term + 1, 0, 0))  # a new term draws a new timeout
-        ticks = 0
-        while core.role is Role.FOLLOWER:
-            core.tick()
-            ticks += 1
-        return ticks
+        return ticks_until_campaign(core)
 
     assert len({timeout(seed) for seed in range(1, 30)}) > 5
 
@@ -89,11 +100,9 @@ def test_5_2_one_vote_per_term_first_come_first_served() -> None:
 
 def test_5_2_a_granted_vote_restarts_the_election_timeout() -> None:
     core = make_core(term=1)
-    for _ in range(9):
-        core.tick()
+    tick(core, 9)
     assert reply(core, Vote(2, 1, 1, 0, 0, False)) == [VoteResp(1, 2, 1, True)]
-    for _ in range(9):
-        core.tick()
+    tick(core, 9)
     assert (core.role, core.term) == (Role.FOLLOWER, 1)
 
 
@@ -103,18 +112,14 @@ def test_5_2_vote_survives_a_restart() -> None:
 
 
 def test_5_2_candidate_yields_to_the_leader_of_its_term() -> None:
-    core = make_core()
-    core.campaign()
-    settle(core)
+    core = campaigning(make_core())
     core.step(Append(2, 1, core.term, 0, 0, 0, ()))
     assert (core.role, core.leader_id) == (Role.FOLLOWER, 2)
 
 
 @pytest.mark.parametrize(("yes", "no", "role"), [(1, 0, "leader"), (0, 2, "follower"), (0, 1, "candidate")])
 def test_5_2_majority_decides_the_election(yes: int, no: int, role: str) -> None:
-    core = make_core()
-    core.campaign()
-    settle(core)
+    core = campaigning(make_core())
     for voter, granted in zip((2, 3), [True] * yes + [False] * no, strict=False):
         core.step(VoteResp(voter, 1, core.term, granted))
     assert core.role.value == role
@@ -123,8 +128,7 @@ def test_5_2_majority_decides_the_election(yes: int, no: int, role: str) -> None
 def test_5_2_own_vote_counts_only_when_it_is_durable() -> None:
     core = make_core()
     core.campaign()
-    ready = core.ready()
-    assert ready is not None
+    ready = next_ready(core)
     core.step(VoteResp(2, 1, core.term, True))
     assert core.role is Role.CANDIDATE
     core.on_persisted(ready.number)
@@ -134,8 +138,7 @@ def test_5_2_own_vote_counts_only_when_it_is_durable() -> None:
 def test_5_2_an_earlier_durable_write_does_not_cover_the_vote() -> None:
     core = make_core(term=1)
     core.step(Append(3, 1, 1, 0, 0, 0, entries_of([1])))
-    earlier = core.ready()
-    assert earlier is not None
+    earlier = next_ready(core)
     core.campaign()
     core.step(VoteResp(2, 1, core.term, True))
     core.on_persisted(earlier.number)
@@ -222,8 +225,7 @@ def test_5_3_a_match_with_an_earlier_leader_does_not_count_for_the_next() -> Non
 def test_5_3_acknowledgement_waits_for_the_disk() -> None:
     core = make_core()
     core.step(Append(2, 1, 1, 0, 0, 0, entries_of([1, 1])))
-    ready = core.ready()
-    assert ready is not None
+    ready = next_ready(core)
     assert [entry.index for entry in ready.entries] == [1, 2]
     assert ready.messages == []
     core.on_persisted(ready.number)
@@ -255,14 +257,11 @@ def test_5_4_2_entries_of_older_terms_are_not_committed_by_counting() -> None:
 
 
 def test_6_joint_configuration_needs_both_majorities() -> None:
-    core = make_core(conf=ConfState((1, 2, 3), (1, 4, 5)))
-    core.campaign()
-    settle(core)
+    core = campaigning(make_core(conf=ConfState((1, 2, 3), (1, 4, 5))))
     core.step(VoteResp(2, 1, 1, True))
     core.step(VoteResp(3, 1, 1, True))
     assert core.role is Role.CANDIDATE
-    core.step(VoteResp(4, 1, 1, True))
-    settle(core)
+    reply(core, VoteResp(4, 1, 1, True))
     assert core.role.value == "leader"
     core.step(AppendAck(2, 1, 1, 1))
     assert core.commit_index == 0
@@ -275,8 +274,7 @@ def test_6_votes_are_refused_while_a_leader_lives() -> None:
     reply(core, Heartbeat(2, 1, 1, 0, 0))
     assert reply(core, Vote(3, 1, 2, 0, 0, False)) == []
     assert core.term == 1
-    for _ in range(9):
-        core.tick()
+    tick(core, 9)
     assert reply(core, Vote(3, 1, 2, 0, 0, False)) == []
     core.tick()
     assert reply(core, Vote(3, 1, 2, 0, 0, False)) == [VoteResp(1, 3, 2, True)]
@@ -285,8 +283,7 @@ def test_6_votes_are_refused_while_a_leader_lives() -> None:
 def test_7_snapshot_replaces_the_log() -> None:
     core = make_core([1, 1])
     core.step(InstallSnapshot(2, 1, 3, SnapshotMeta(9, 2, THREE)))
-    ready = core.ready()
-    assert ready is not None
+    ready = next_ready(core)
     assert ready.snapshot == SnapshotMeta(9, 2, THREE)
     assert ready.messages == []
     core.on_persisted(ready.number)
@@ -309,9 +306,7 @@ def test_7_old_snapshot_changes_nothing() -> None:
 
 
 def test_8_leader_begins_its_term_with_a_no_op() -> None:
-    leader = make_core([1])
-    leader.campaign()
-    settle(leader)
+    leader = campaigning(make_core([1]))
     leader.step(VoteResp(2, 1, leader.term, True))
     appends = [m for m in messages_of(settle(leader)) if isinstance(m, Append)]
     assert [(e.index, e.term, e.kind) for m in appends for e in m.entries] == [(2, 2, EntryKind.NOOP)] * 2
@@ -323,8 +318,7 @@ def test_8_reads_wait_for_the_no_op_of_the_term() -> None:
     settle(leader)
     leader.step(HeartbeatAck(2, 1, leader.term, 0))
     assert all(not ready.read_states for ready in settle(leader))
-    leader.step(AppendAck(2, 1, leader.term, 2))
-    settle(leader)
+    reply(leader, AppendAck(2, 1, leader.term, 2))
     leader.step(HeartbeatAck(2, 1, leader.term, 1))
     assert [(r.ctx, r.read_index) for ready in settle(leader) for r in ready.read_states] == [(5, 2)]
 
@@ -368,12 +362,9 @@ def test_thesis_9_6_an_answer_to_an_earlier_pre_vote_is_ignored() -> None:
 
 def test_learner_neither_campaigns_nor_counts() -> None:
     learner = make_core(conf=ConfState((2, 3), (), (1,)))
-    for _ in range(40):
-        learner.tick()
+    tick(learner, 40)
     learner.campaign()
     assert learner.role is Role.FOLLOWER
-    leader = make_core(conf=ConfState((1, 2), (), (3,)))
-    leader.campaign()
-    settle(leader)
+    leader = campaigning(make_core(conf=ConfState((1, 2), (), (3,))))
     leader.step(VoteResp(3, 1, 1, True))
     assert leader.role is Role.CANDIDATE

@@ -2,7 +2,6 @@
 
 import pytest
 
-from quorate.consensus.raft.core import RaftCore
 from quorate.consensus.raft.messages import (
     Append,
     AppendAck,
@@ -12,24 +11,29 @@ from quorate.consensus.raft.messages import (
     ConfState,
     Heartbeat,
     HeartbeatAck,
+    Message,
     ReadReq,
     ReadResp,
     Ready,
-    Role,
-    VoteResp,
 )
 from quorate.consensus.raft.progress import ProgressState
-from tests.consensus.raft.cores import make_core, make_leader, messages_of, reply, settle
+from tests.consensus.raft.cores import (
+    established_leader,
+    make_core,
+    make_leader,
+    messages_of,
+    reply,
+    settle,
+)
 
 
-def appends_of(readys: list[Ready]) -> list[Append]:
-    return [message for message in messages_of(readys) if isinstance(message, Append)]
+def appends_to_2(messages: list[Message]) -> list[Append]:
+    return [message for message in messages if isinstance(message, Append) and message.to_id == 2]
 
 
 @pytest.mark.parametrize(("entries", "size"), [(5, 100), (1, 400), (8, 60)])
 def test_a_window_full_of_lost_messages_opens_again(entries: int, size: int) -> None:
-    leader = make_leader(append_bytes_max=100, inflight_bytes_max=300)
-    reply(leader, AppendAck(2, 1, 1, 1))
+    leader = established_leader(append_bytes_max=100, inflight_bytes_max=300)
     for _ in range(entries + 5):
         leader.propose(b"x" * size)
         settle(leader)  # each entry is sent in its own message, and none arrives
@@ -39,30 +43,16 @@ def test_a_window_full_of_lost_messages_opens_again(entries: int, size: int) -> 
     for _ in range(entries + 2):
         leader.tick()
         settle(leader)
-        leader.step(HeartbeatAck(2, 1, 1, 0))
-        heard += [append for append in appends_of(settle(leader)) if append.to_id == 2]
+        heard += appends_to_2(reply(leader, HeartbeatAck(2, 1, 1, 0)))
         if heard:
             break
     assert heard, "the follower never hears of what it missed"
     answer = reply(leader, AppendReject(2, 1, 1, heard[0].prev_index, 1, 1))
-    assert [message.prev_index for message in answer if isinstance(message, Append) and message.to_id == 2] == [1]
-
-
-def leader_of(conf: ConfState, voter: int) -> RaftCore:
-    leader = make_core(conf=conf)
-    leader.campaign()
-    settle(leader)
-    leader.step(VoteResp(voter, 1, leader.term, True))
-    settle(leader)
-    if leader.role is not Role.LEADER:
-        leader.step(VoteResp(voter + 1, 1, leader.term, True))
-        settle(leader)
-    return leader
+    assert [append.prev_index for append in appends_to_2(answer)] == [1]
 
 
 def test_reads_that_wait_for_a_removed_voter_are_released() -> None:
-    leader = leader_of(ConfState((1, 2)), 2)
-    reply(leader, AppendAck(2, 1, 1, 1))
+    leader = established_leader(conf=ConfState((1, 2)))
     for ctx in (1, 2, 3):
         leader.read_index(ctx)
         settle(leader)
@@ -77,9 +67,8 @@ def test_reads_that_wait_for_a_removed_voter_are_released() -> None:
 
 
 def test_reads_are_released_if_a_smaller_majority_has_confirmed_them() -> None:
-    leader = leader_of(ConfState((1, 2, 3, 4)), 2)
-    for member in (2, 3):
-        reply(leader, AppendAck(member, 1, 1, 1))
+    leader = established_leader(conf=ConfState((1, 2, 3, 4)))
+    reply(leader, AppendAck(3, 1, 1, 1))
     for ctx in (1, 2):
         leader.read_index(ctx)
         settle(leader)

@@ -21,7 +21,7 @@ comments. Commands (members are numbers):
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 
 from quorate.consensus.raft import confchange
@@ -117,13 +117,11 @@ class Table:
         self.nodes: dict[int, Node] = {}
         self.messages: list[Message] = []
         self.out: list[str] = []
-        self.base_config = RaftConfig(id=1)
 
-    def play(self, line: str) -> None:
-        """Execute one command. Its output goes to `out`."""
-        name, *words = line.split()
-        command: Callable[..., None] = getattr(self, "do_" + name.replace("-", "_"))
-        command(*words)
+    def play(self, *lines: str) -> None:
+        """Execute commands. Their output goes to `out`."""
+        for name, *words in map(str.split, lines):
+            getattr(self, "do_" + name.replace("-", "_"))(*words)
 
     # Building
 
@@ -384,8 +382,7 @@ def replay(script: Path) -> str:
             in_output = bool(line)
         elif line == "----":
             table.out = []
-            for command in commands:
-                table.play(command)
+            table.play(*commands)
             lines += ["----", *(table.out or ["ok"]), ""]
             commands, in_output = [], True
         elif not line or line.startswith("#"):

@@ -2,7 +2,6 @@
 Without its database: when that counts as rebuilt.
 """
 
-from contextlib import AsyncExitStack
 from http import HTTPStatus
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,7 +18,7 @@ from quorate.consensus.raft.messages import ConfState
 from quorate.consensus.recovery.lost_log import MARK, Hooks, Rejoining, heal
 from quorate.consensus.recovery.replacement import Grant, ReplacementClaim, refusal
 from quorate.node.settings.config import Config
-from tests.consensus.local_member import local_member
+from tests.consensus.local_member import connected_api, local_member
 
 LEARNER = ConfState(voters=(1, 2), learners=(3,))
 JOINT = ConfState(voters=(1, 2, 3), outgoing=(1, 2))
@@ -122,11 +121,9 @@ def test_an_invalid_answer_names_no_leader() -> None:
 
 async def test_a_database_rebuilt_from_the_log_is_counted_once(tmp_path: Path) -> None:
     state: list[Applied] = []
-    async with local_member(tmp_path) as made, AsyncExitStack() as stack:
-        api = stack.enter_context(FakeApi(tmp_path))
+    async with local_member(tmp_path) as made, connected_api(tmp_path) as api:
         rebuilding = made.rebuilding
         with FakeStorage(tmp_path, state):
-            await until(lambda: api.channel.opened)
             for number in range(ENTRIES):
                 api.propose(b"%d" % number)
             await grown(state, ENTRIES)

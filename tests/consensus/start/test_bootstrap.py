@@ -23,9 +23,9 @@ from quorate.consensus.start.member_list import (
 )
 from quorate.node.process.lifecycle import OperatorError
 from quorate.node.settings.config import Config
-from tests.consensus.start.starts import SEGMENT_BYTES, nobody
+from tests.consensus.start.starts import URLS, begin, nobody
 
-URL_A, URL_B, URL_C = (f"http://127.0.0.{i}:2380" for i in (1, 2, 3))
+URL_A, URL_B, URL_C = URLS
 BOTH = f"a={URL_A},b={URL_B}"
 TOKEN = "etcd-cluster"  # the default of --initial-cluster-token
 
@@ -34,18 +34,16 @@ def answering(cluster: int, members: list[Member]) -> FetchMembers:
     return lambda _url, _timeout: ReportedMembers(cluster, members, index=7)
 
 
-def config(tmp_path: Path, **settings: Any) -> Config:
-    given = {"name": "a", "initial_cluster": BOTH, "initial_advertise_peer_urls": [URL_A]} | settings
-    return Config(data_dir=str(tmp_path / "data"), run_dir=str(tmp_path), unsafe_no_fsync=True, **given)
-
-
-def begin(tmp_path: Path, fetch: FetchMembers = nobody, **settings: Any) -> Start:
-    return bootstrap.start(config(tmp_path, **settings), fetch, SEGMENT_BYTES)
+def started(tmp_path: Path, fetch: FetchMembers = nobody, **settings: Any) -> Start:
+    """The result of a start of a, by default beside b. The member has crashed since."""
+    start = begin(tmp_path, fetch, **{"initial_cluster": BOTH} | settings)
+    start.wal.abandon()
+    return start
 
 
 def refusal(tmp_path: Path, fetch: FetchMembers = nobody, **settings: Any) -> str:
     with pytest.raises(OperatorError) as raised:
-        begin(tmp_path, fetch, **settings)
+        started(tmp_path, fetch, **settings)
     return str(raised.value)
 
 
@@ -80,37 +78,31 @@ def test_founders_agree_on_their_ids(tmp_path: Path, count: int) -> None:
     flag = ",".join(f"{name}={url}" for name, url in urls.items())
     seen = set()
     for name, url in urls.items():
-        start = begin(tmp_path / name, name=name, initial_cluster=flag, initial_advertise_peer_urls=[url])
+        start = started(tmp_path / name, name=name, initial_cluster=flag, initial_advertise_peer_urls=[url])
         assert derive_member_id([url], TOKEN) == start.meta.member_id == start.wal.member_id
         seen.add((start.meta.membership.cluster_id, start.meta.membership.conf))
         assert count == len(start.meta.membership.conf.voters)
-        start.wal.abandon()
     assert 1 == len(seen)
 
 
 def test_another_host_name_for_the_same_address_is_accepted(tmp_path: Path) -> None:
-    start = begin(
-        tmp_path,
-        initial_cluster="a=http://localhost:2380",
-        initial_advertise_peer_urls=["http://127.0.0.1:2380"],
-    )
+    urls = ["http://127.0.0.1:2380"]
+    start = started(tmp_path, initial_cluster="a=http://localhost:2380", initial_advertise_peer_urls=urls)
     assert ("http://localhost:2380",) == start.meta.membership.members[start.meta.member_id].peer_urls
-    start.wal.abandon()
 
 
 def test_a_member_without_its_data_cannot_rejoin_as_new(tmp_path: Path) -> None:
-    start = begin(tmp_path / "first")
+    start = started(tmp_path / "first")
     own, cluster = start.meta.member_id, start.meta.membership.cluster_id
-    start.wal.abandon()
     known = Member(own, (URL_A,), "a", ("http://a:2379",))
     text = refusal(tmp_path / "second", answering(cluster, [known]))
     assert f"member {own:x} has already been bootstrapped" == text
-    begin(tmp_path / "third", answering(cluster, [Member(own, (URL_A,), "a")])).wal.abandon()
-    begin(tmp_path / "fourth", answering(cluster + 1, [known])).wal.abandon()
+    started(tmp_path / "third", answering(cluster, [Member(own, (URL_A,), "a")]))
+    started(tmp_path / "fourth", answering(cluster + 1, [known]))
 
 
 def test_a_restart_ignores_the_cluster_flags(tmp_path: Path) -> None:
-    start = begin(tmp_path)
+    start = begin(tmp_path, initial_cluster=BOTH)
     meta = start.meta
     start.wal.append([Entry(1, 1, EntryKind.NOOP, b"")], HardState(1, meta.member_id, 0))
     start.wal.abandon()
@@ -120,35 +112,26 @@ def test_a_restart_ignores_the_cluster_flags(tmp_path: Path) -> None:
 
 
 def test_a_crash_between_membership_and_log_is_a_fresh_start(tmp_path: Path) -> None:
-    start = begin(tmp_path)
-    start.wal.abandon()
+    started(tmp_path)
     for path in (tmp_path / "data" / "member" / "wal").glob("*.wal"):
         path.unlink()
-    start = begin(tmp_path)
-    assert start.is_new
-    start.wal.abandon()
+    assert started(tmp_path).is_new
 
 
 def test_a_lost_membership_is_refused(tmp_path: Path) -> None:
-    begin(tmp_path).wal.abandon()
+    started(tmp_path)
     for path in (tmp_path / "data" / "member" / "wal").glob("meta.*"):
         path.unlink()
     assert "both copies of the membership are missing" in refusal(tmp_path)
 
 
 def test_an_interrupted_installation_of_a_snapshot_is_completed(tmp_path: Path) -> None:
-    start = begin(tmp_path)
+    start = begin(tmp_path, initial_cluster=BOTH)
     start.wal.append([Entry(1, 1, EntryKind.NOOP, b"")], HardState(1, 5, 1))
-    start.meta_files.write(
-        replace(
-            start.meta,
-            membership=replace(start.meta.membership, index=500),
-            snapshot_index=500,
-            snapshot_term=3,
-        )
-    )
+    membership = replace(start.meta.membership, index=500)
+    start.meta_files.write(replace(start.meta, membership=membership, snapshot_index=500, snapshot_term=3))
     start.wal.abandon()
-    start = begin(tmp_path)
+    start = begin(tmp_path, initial_cluster=BOTH)
     assert (501, 500, 3) == (start.wal.first_index(), start.wal.last_index, start.wal.term(500))
     assert HardState(3, 0, 500) == start.wal.hard_state
     start.wal.abandon()
@@ -165,13 +148,11 @@ def fill_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_member_restarts_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    first = begin(tmp_path)
-    first.wal.abandon()
+    first = started(tmp_path)
     (tmp_path / "data" / "member" / "wal" / "meta.b").unlink()  # it would be written again
     fill_the_disk(monkeypatch)
-    start = begin(tmp_path)
+    start = started(tmp_path)
     assert (first.meta, False) == (start.meta, start.is_new)
-    start.wal.abandon()
 
 
 def test_a_new_member_does_not_start_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -193,16 +174,11 @@ def test_a_file_instead_of_the_data_directory_is_rejected(tmp_path: Path) -> Non
 # Joining a cluster
 
 
-def joining(tmp_path: Path, fetch: FetchMembers, **settings: Any) -> Start:
-    return begin(tmp_path, fetch, initial_cluster_state="existing", **settings)
-
-
 def test_a_joining_member_gets_its_ids_from_the_running_cluster(tmp_path: Path) -> None:
     members = [Member(77, (URL_A,)), Member(99, (URL_B,), "b", ("http://b:2379",))]
-    start = joining(tmp_path, answering(4711, members))
+    start = started(tmp_path, answering(4711, members), initial_cluster_state="existing")
     assert (77, 4711) == (start.meta.member_id, start.meta.membership.cluster_id)
     assert () == start.meta.membership.conf.voters
-    start.wal.abandon()
 
 
 NOBODY_ANSWERS = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
@@ -274,8 +250,7 @@ class Others:
 
 @pytest.mark.parametrize(("b", "c"), [(BEFORE, AFTER), (AFTER, BEFORE)])
 def test_joining_uses_the_first_list_with_the_new_member(b: ReportedMembers, c: ReportedMembers) -> None:
-    others = Others(b=[b], c=[c])
-    assert others.joined() == (77, 0)
+    assert Others(b=[b], c=[c]).joined() == (77, 0)
 
 
 def test_joining_is_repeated_while_no_list_has_the_new_member() -> None:
@@ -289,8 +264,7 @@ def test_joining_is_repeated_while_no_list_has_the_new_member() -> None:
 def test_a_list_of_a_member_without_a_leader_is_not_final() -> None:
     """A restarted member does not know yet which entries are committed."""
     unsure = replace(BEFORE, index=0)
-    others = Others(b=[unsure, unsure, AFTER], c=[unsure, unsure, unsure, AFTER])
-    assert others.joined()[0] == 77
+    assert Others(b=[unsure, unsure, AFTER], c=[unsure, unsure, unsure, AFTER]).joined()[0] == 77
 
 
 def test_joining_fails_at_once_if_all_lists_lack_the_new_member() -> None:
@@ -303,55 +277,45 @@ def test_joining_fails_at_once_if_all_lists_lack_the_new_member() -> None:
 
 @pytest.mark.parametrize("silent", [OSError, TimeoutError])
 def test_joining_fails_after_seconds_if_one_member_is_silent(silent: type[OSError]) -> None:
-    others = Others(b=[BEFORE], c=[silent])
-    text, seconds = others.refused()
+    text, seconds = Others(b=[BEFORE], c=[silent]).refused()
     assert text.endswith("member count is unequal")
     assert PATIENCE_S <= seconds < PATIENCE_S + 2 * FIRST_ANSWER_S
 
 
 def test_a_paused_member_delays_a_join_by_one_second() -> None:
-    others = Others(b=[TimeoutError], c=[AFTER])
-    assert others.joined() == (77, FIRST_ANSWER_S)
+    assert Others(b=[TimeoutError], c=[AFTER]).joined() == (77, FIRST_ANSWER_S)
 
 
 def test_if_no_member_answers_in_a_second_etcds_timeout_applies() -> None:
-    others = Others(b=[TimeoutError], c=[TimeoutError, AFTER])
-    assert others.joined() == (77, 2 * FIRST_ANSWER_S + ANSWER_S)
-    silent = Others(b=[TimeoutError], c=[TimeoutError])
-    assert silent.refused() == (NOBODY_ANSWERS, 2 * FIRST_ANSWER_S + 2 * ANSWER_S)
-    dead = Others(b=[OSError], c=[OSError])
-    assert dead.refused() == (NOBODY_ANSWERS, 0)
+    assert Others(b=[TimeoutError], c=[TimeoutError, AFTER]).joined() == (77, 2 * FIRST_ANSWER_S + ANSWER_S)
+    assert Others(b=[TimeoutError], c=[TimeoutError]).refused() == (NOBODY_ANSWERS, 2 * FIRST_ANSWER_S + 2 * ANSWER_S)
+    assert Others(b=[OSError], c=[OSError]).refused() == (NOBODY_ANSWERS, 0)
 
 
 @pytest.mark.parametrize("lagging_index", [15, 0])
 def test_joining_ignores_an_id_that_a_newer_list_lacks(lagging_index: int) -> None:
     """A lagging member may list a former member at the new one's address."""
     former = ReportedMembers(1, [FORMER, B, C], index=lagging_index)
-    others = Others(b=[former], c=[AFTER])
-    assert others.joined() == (77, 0)
+    assert Others(b=[former], c=[AFTER]).joined() == (77, 0)
     gone = Others(b=[former], c=[ReportedMembers(1, [B, C], index=17)])
     assert gone.refused()[0].endswith("member count is unequal")
 
 
 def test_joining_waits_for_all_lists_if_the_id_may_be_of_a_former_member() -> None:
     former = ReportedMembers(1, [FORMER, B, C], index=15)
-    others = Others(b=[former], c=[OSError, OSError, AFTER])
-    assert others.joined()[0] == 77
-    alone = Others(b=[former], c=[OSError])
-    text, seconds = alone.refused()
+    assert Others(b=[former], c=[OSError, OSError, AFTER]).joined()[0] == 77
+    text, seconds = Others(b=[former], c=[OSError]).refused()
     assert text == f"member {FORMER.id:x} has already been bootstrapped"
     assert seconds >= PATIENCE_S
 
 
 def test_joining_accepts_a_list_without_members_added_later() -> None:
     later = ReportedMembers(1, [OWN, B, C, Member(5, ("http://127.0.0.5:2380",))], index=30)
-    others = Others(b=[later], c=[AFTER])
-    assert others.joined() == (77, 0)
+    assert Others(b=[later], c=[AFTER]).joined() == (77, 0)
 
 
 def test_joining_rejects_members_of_different_clusters() -> None:
-    others = Others(b=[AFTER], c=[replace(AFTER, cluster_id=2, index=30)])
-    text, seconds = others.refused()
+    text, seconds = Others(b=[AFTER], c=[replace(AFTER, cluster_id=2, index=30)]).refused()
     assert text == "--initial-cluster names members of different clusters: b of 1, c of 2"
     assert seconds == 0
 
@@ -360,26 +324,23 @@ def test_an_added_member_started_as_new_is_told_the_missing_flag(tmp_path: Path)
     added = ReportedMembers(5, [Member(6, (URL_B,), "b", ("http://b:2379",)), Member(7, (URL_A,), "")], index=7)
     text = refusal(tmp_path, lambda _url, _timeout: added)
     assert text == "this member was added to the running cluster 5; start it with --initial-cluster-state existing"
-    start = begin(tmp_path, lambda _url, _timeout: added, initial_cluster_state="existing")
+    start = started(tmp_path, lambda _url, _timeout: added, initial_cluster_state="existing")
     assert start.meta.member_id == 7
-    start.wal.abandon()
 
 
 def test_another_token_founds_a_new_cluster_beside_a_running_one(tmp_path: Path) -> None:
     served = ReportedMembers(
         5, [Member(6, (URL_B,), "b", ("http://b:2379",)), Member(7, (URL_A,), "a", ("http://a:2379",))]
     )
-    start = begin(tmp_path, lambda _url, _timeout: served, initial_cluster_token="another")
+    start = started(tmp_path, lambda _url, _timeout: served, initial_cluster_token="another")
     assert start.meta.membership.cluster_id != 5
-    start.wal.abandon()
 
 
 def test_a_restart_with_new_peer_urls_logs_the_command_to_change_them(tmp_path, caplog):
     """For example, if the members of a plain cluster are restarted with TLS."""
-    begin(tmp_path).wal.abandon()
-    begin(tmp_path).wal.abandon()
+    started(tmp_path)
+    started(tmp_path)
     assert "member update" not in caplog.text
     secure = URL_A.replace("http", "https")
-    start = begin(tmp_path, initial_advertise_peer_urls=[secure])
+    start = started(tmp_path, initial_advertise_peer_urls=[secure])
     assert f"`quoratectl member update {start.meta.member_id:x} --peer-urls={secure}`" in caplog.text
-    start.wal.abandon()
