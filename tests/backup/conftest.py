@@ -13,3 +13,9 @@ def world(tmp_path, monkeypatch):
     made = BackupWorld(tmp_path)
     yield made
     made.close()
+
+
+@pytest.fixture
+def node(world):
+    """The only member of the world."""
+    return world.node("m1")

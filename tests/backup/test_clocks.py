@@ -65,8 +65,7 @@ def test_a_verification_keeps_its_schedule_and_its_verdict_after_a_step(world, m
     assert "cut" == node.state.verification_problem
 
 
-def test_the_age_ignores_the_wall_clock_and_outlasts_a_restart_of_the_node(world):
-    node = world.node("m1")
+def test_the_age_ignores_the_wall_clock_and_outlasts_a_restart_of_the_node(world, node):
     write(world, node, 3)
     node.target.error = OSError("Broken")
     for off_s in (*STEPS_S, 0):

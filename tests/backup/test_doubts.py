@@ -51,15 +51,14 @@ def successor(world, name, of, **options):
 
 
 @pytest.mark.parametrize("kind", ["newest", "revision", "time"])
-def test_the_named_piece_gives_the_same_state_whatever_is_shipped_later(world, kind):
-    node = world.node("m1")
+def test_the_named_piece_gives_the_same_state_whatever_is_shipped_later(world, node, kind):
     node.member.apply(Op.USER_ADD, rpc_pb2.AuthUserAddRequest(name="early", hashedPassword="eA=="))
     (at, state), *_ = reversed(write(world, node, 3).items())
     world.run(12)
     point = {"newest": Point(), "revision": Point(revision=state[0]), "time": Point(time_ms=at)}[kind]
     reached, first = restored(world, "first", point)
     node.member.apply(Op.USER_DELETE, rpc_pb2.AuthUserDeleteRequest(name="early"))
-    node.member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=7, TTL=600))
+    node.member.grant(7, 600)
     node.shipper.request_full()
     world.run(5)
     ended(world, "another cluster")
@@ -90,8 +89,7 @@ def test_an_unreadable_history_stops_neither_a_restore_nor_a_new_cluster(world, 
         world.restore(old.state.history)
 
 
-def test_a_damaged_piece_after_the_point_is_not_needed(world):
-    node = world.node("m1")
+def test_a_damaged_piece_after_the_point_is_not_needed(world, node):
     at, state = next(iter(write(world, node, 12).items()))
     world.files()[-2].write_bytes(b"damaged")
     assert state == world.restored(time_ms=at) == world.restored(revision=state[0])
@@ -154,8 +152,7 @@ def test_a_member_with_a_key_replaces_a_shipper_without_one(world):
 
 
 @pytest.mark.parametrize("away_s", [1, 3, 5, 30])
-def test_an_absent_volume_leaves_no_hole_and_is_reported_while_it_lasts(world, away_s):
-    node = world.node("m1")
+def test_an_absent_volume_leaves_no_hole_and_is_reported_while_it_lasts(world, node, away_s):
     states = write(world, node, 4)
     world.place.rename(away := world.directory / "away")
     states |= write(world, node, away_s)
@@ -293,8 +290,7 @@ def test_a_history_to_continue_is_never_guessed(world, rival):
         continued(world)
 
 
-def test_a_full_backup_that_was_cut_is_replaced(world):
-    node = world.node("m1")
+def test_a_full_backup_that_was_cut_is_replaced(world, node):
     write(world, node, 3)
     (full,) = world.files("full.db")
     full.write_bytes(full.read_bytes()[:-100])

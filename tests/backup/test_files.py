@@ -13,9 +13,7 @@ from quorate.backup.restore import verification
 from quorate.backup.restore.choice import Unreachable
 from quorate.backup.restore.replay import Mismatch
 from quorate.backup.shipping import retention
-from quorate.proto import rpc_pb2
 from quorate.storage.backup import changes
-from quorate.wire.messages import Op
 from tests.backup.world import key_file, write
 
 DAMAGES = {
@@ -94,8 +92,7 @@ def test_verification_compares_with_the_member_and_reads_old_files(world):
     assert not report["needs_full_backup"]
 
 
-def test_a_full_backup_that_is_under_way_is_no_fault(world):
-    node = world.node("m1")
+def test_a_full_backup_that_is_under_way_is_no_fault(world, node):
     write(world, node, 3)
     node.member.compact(node.member.put(b"k").header.revision)
     node.target.error, node.target.only = OSError(errno.EIO, "Slow"), "full.db"
@@ -115,7 +112,7 @@ def test_verification_finds_changes_that_the_shipper_dropped(world, monkeypatch,
     world.run()
     monkeypatch.setattr(changes.Follower, "read", lossy)
     node.member.put(b"k")
-    node.member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=500))
+    node.member.grant(1, 500)
     world.run(3)
     (problem,) = verified(world, node)["problems"]
     assert "differ" in problem
@@ -180,8 +177,7 @@ def test_an_encrypted_backup_shows_no_key_and_needs_its_own(world):
     assert node.content() == world.restored()
 
 
-def test_a_new_key_causes_a_full_backup(world):
-    node = world.node("m1")
+def test_a_new_key_causes_a_full_backup(world, node):
     write(world, node, 3)
     node.keys = world.keys = Keyring(key_file(world.directory))
     node.restart_shipper()

@@ -40,10 +40,8 @@ def test_random_commands_are_restored_to_any_moment_over_takeovers_and_full_back
     for time_ms in dice.sample(covered(history, states), 12):
         revision, compact_revision, hashed, *_ = states[time_ms]
         restored = world.restore(time_ms=time_ms)
-        assert (revision, hashed) == (
-            content_of(restored)[0],
-            restoration.hash_of(restored, revision, compact_revision),
-        )
+        assert revision == content_of(restored)[0]
+        assert hashed == restoration.hash_of(restored, revision, compact_revision)
 
 
 def covered(history, times):
@@ -79,11 +77,10 @@ def test_every_revision_between_two_reads_is_restored(world, monkeypatch, slice_
     assert hashes == {revision: world.restored(revision=revision)[2] for revision in hashes}
 
 
-def test_keys_between_two_reads_keep_their_leases(world):
-    node = world.node("m1")
+def test_keys_between_two_reads_keep_their_leases(world, node):
     world.run()
     for lease in (1, 2):
-        node.member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease, TTL=500))
+        node.member.grant(lease, 500)
         revision = node.member.put(b"k%d" % lease, lease=lease).header.revision
     node.member.apply(Op.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=2))
     world.run(3)
@@ -93,8 +90,7 @@ def test_keys_between_two_reads_keep_their_leases(world):
     assert {1: (500, {b"k1"}), 2: (UNKNOWN_TTL_S, {b"k2"})} == leases
 
 
-def test_a_restore_holds_no_compacted_records(world):
-    node = world.node("m1")
+def test_a_restore_holds_no_compacted_records(world, node):
     world.run()
     for _ in range(50):
         revision = node.member.put(b"k", bytes(20_000)).header.revision
@@ -106,8 +102,7 @@ def test_a_restore_holds_no_compacted_records(world):
     assert node.content()[2] == restoration.hash_of(restored, revision, revision)
 
 
-def test_a_moment_outside_the_backup_is_refused_with_the_periods(world):
-    node = world.node("m1")
+def test_a_moment_outside_the_backup_is_refused_with_the_periods(world, node):
     node.member.put(b"k")
     world.run(3)
     for point in ({"time_ms": world.now_ms + 1}, {"time_ms": world.now_ms - 4000}, {"revision": 1}, {"revision": 3}):
@@ -115,8 +110,7 @@ def test_a_moment_outside_the_backup_is_refused_with_the_periods(world):
             world.restore(**point)
 
 
-def test_the_backup_of_an_idle_cluster_keeps_reaching_the_present(world):
-    node = world.node("m1")
+def test_the_backup_of_an_idle_cluster_keeps_reaching_the_present(world, node):
     world.run(5)
     written, idle_ms = len(world.files()), world.now_ms
     world.run(10)

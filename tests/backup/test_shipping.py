@@ -158,8 +158,7 @@ def test_a_member_that_is_slow_to_begin_a_history_joins_that_of_a_faster_one(wor
     assert (1, ["m2"]) == (len(world.histories()), shipping(world))
 
 
-def test_data_that_was_set_back_leaves_its_history(world):
-    node = world.node("m1")
+def test_data_that_was_set_back_leaves_its_history(world, node):
     write(world, node, 5)
     before = node.state.history
     node.runs = False
@@ -170,8 +169,7 @@ def test_data_that_was_set_back_leaves_its_history(world):
     assert again.state.history not in ("", before)
 
 
-def test_compaction_that_passes_the_backup_causes_a_full_one_and_a_gap(world):
-    node = world.node("m1")
+def test_compaction_that_passes_the_backup_causes_a_full_one_and_a_gap(world, node):
     states = write(world, node, 4)
     lost = node.member.put(b"k0").header.revision
     node.member.compact(node.member.put(b"k0").header.revision, physical=True)
@@ -201,8 +199,7 @@ def test_a_failing_target_costs_bounded_memory_and_loses_no_moment(world, monkey
 
 
 @pytest.mark.parametrize("lost", ["everything", "full.db", "0000000000.changes"])
-def test_a_target_that_lost_its_base_gets_a_new_one(world, lost):
-    node = world.node("m1")
+def test_a_target_that_lost_its_base_gets_a_new_one(world, node, lost):
     write(world, node, 3)
     shutil.rmtree(world.place) if lost == "everything" else world.files(lost)[0].unlink()
     write(world, node, 14)
@@ -226,8 +223,7 @@ def test_a_member_that_stands_by_makes_a_requested_full_backup(world, cluster):
     assert ["m2"] == shipping(world)
 
 
-def test_a_requested_full_backup_fails_with_the_reason(world):
-    node = world.node("m1")
+def test_a_requested_full_backup_fails_with_the_reason(world, node):
     world.run(3)
     for only in ("full.db", ""):
         node.target.error, node.target.only = OSError(errno.EACCES, "Permission denied", "/backups"), only
@@ -237,8 +233,7 @@ def test_a_requested_full_backup_fails_with_the_reason(world):
             made.result(0)
 
 
-def test_the_last_changes_are_shipped_at_a_stop(world):
-    node = world.node("m1")
+def test_the_last_changes_are_shipped_at_a_stop(world, node):
     write(world, node, 3)
     node.member.put(b"last")
     expected = node.content()
@@ -246,8 +241,7 @@ def test_the_last_changes_are_shipped_at_a_stop(world):
     assert expected == world.restored()
 
 
-def test_a_damaged_record_is_not_shipped(world):
-    node = world.node("m1")
+def test_a_damaged_record_is_not_shipped(world, node):
     write(world, node, 3)
     world.run(3)
     expected = node.content()

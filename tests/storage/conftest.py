@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate.storage import commits
+from tests.storage.guarded import Guarded
 from tests.storage.member import Member
 from tests.storage.ring import Ring
 
@@ -22,6 +23,12 @@ def member(tmp_path: Path) -> Iterator[Member]:
 @pytest.fixture
 def other(tmp_path: Path) -> Iterator[Member]:
     with closing(Member(tmp_path / "other")) as member:
+        yield member
+
+
+@pytest.fixture
+def guarded(tmp_path: Path) -> Iterator[Guarded]:
+    with closing(Guarded(tmp_path / "db")) as member:
         yield member
 
 

@@ -4,11 +4,9 @@ from pathlib import Path
 from typing import Any
 
 from quorate.proto import auth_pb2, rpc_pb2
-from quorate.wire import errors
-from quorate.wire.errors import CallFailed
 from quorate.wire.identity import Caller
-from quorate.wire.messages import RESULT, Op, Origin, chunks_of, pack_chunk, pack_command
-from tests.storage.member import MEMBER_ID, Member
+from quorate.wire.messages import Op
+from tests.storage.member import Member, body_of
 
 
 class Guarded(Member):
@@ -16,41 +14,27 @@ class Guarded(Member):
 
     def __init__(self, path: Path) -> None:
         super().__init__(path)
-        for name in ("root", "alice", "reader"):
-            self.do("", Op.USER_ADD, rpc_pb2.AuthUserAddRequest(name=name, hashedPassword="aA=="))
-        for name, kind in (("alice", auth_pb2.Permission.READWRITE), ("reader", auth_pb2.Permission.READ)):
-            self.do("", Op.ROLE_ADD, rpc_pb2.AuthRoleAddRequest(name=name))
-            self.permit("", name, kind, b"a", b"c")
-            self.do("", Op.USER_GRANT_ROLE, rpc_pb2.AuthUserGrantRoleRequest(user=name, role=name))
+        self.do("", Op.USER_ADD, rpc_pb2.AuthUserAddRequest(name="root", hashedPassword="aA=="))
         self.do("", Op.USER_GRANT_ROLE, rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root"))
         self.do("", Op.AUTH_ENABLE, rpc_pb2.AuthEnableRequest())
+        self.add_user("alice", auth_pb2.Permission.READWRITE, b"a", b"c")
+        self.add_user("reader", auth_pb2.Permission.READ, b"a", b"c")
 
-    def permit(self, by: str, role: str, kind: auth_pb2.Permission.Type.ValueType, key: bytes, end: bytes) -> None:
+    def add_user(self, name: str, kind: auth_pb2.Permission.Type.ValueType, key: bytes, end: bytes) -> None:
+        """Add a user with a role of the same name, which has this permission."""
         permission = auth_pb2.Permission(permType=kind, key=key, range_end=end)
-        self.do(by, Op.ROLE_GRANT_PERMISSION, rpc_pb2.AuthRoleGrantPermissionRequest(name=role, perm=permission))
+        self.do("root", Op.USER_ADD, rpc_pb2.AuthUserAddRequest(name=name, hashedPassword="aA=="))
+        self.do("root", Op.ROLE_ADD, rpc_pb2.AuthRoleAddRequest(name=name))
+        self.do("root", Op.ROLE_GRANT_PERMISSION, rpc_pb2.AuthRoleGrantPermissionRequest(name=name, perm=permission))
+        self.do("root", Op.USER_GRANT_ROLE, rpc_pb2.AuthUserGrantRoleRequest(user=name, role=name))
 
-    def identity(self, name: str, revision: int | None = None) -> bytes:
-        return Caller(name, self.state.auth.revision if revision is None else revision).pack() if name else b""
+    def identity(self, name: str) -> bytes:
+        return Caller(name, self.state.auth.revision).pack() if name else b""
 
-    def do(self, name: str, op: Op, request: Any, revision: int | None = None) -> bytes:
+    def do(self, name: str, op: Op, request: Any) -> Any:
         """Apply a command as this user."""
-        body = request if isinstance(request, bytes) else request.SerializeToString()
-        return self._raw([pack_command(op, body, self.identity(name, revision))])[0]
+        return self.apply(op, request, self.identity(name))
 
-    def question(self, identity: bytes, op: Op, request: Any) -> Any:
-        body = request if isinstance(request, bytes) else request.SerializeToString()
-        (chunk,) = chunks_of(pack_chunk(Origin(MEMBER_ID, 7, 0), 0, [pack_command(op, body, identity)]))
-        (result,) = self.reads.chunk(chunk)
-        return _body(result) if isinstance(result, bytes) else result
-
-    def _raw(self, commands: list[bytes], worker: int = 0) -> list[bytes]:
-        self.log.append(pack_chunk(Origin(MEMBER_ID, 7, worker), len(self.log), commands))
-        results = self._apply_entry(len(self.log) - 1)
-        return [_body(result) for result in results if isinstance(result, bytes)]
-
-
-def _body(result: bytes) -> bytes:
-    error_id, _ = RESULT.unpack_from(result)
-    if error_id:
-        raise CallFailed(errors.by_id(error_id))
-    return result[RESULT.size :]
+    def do_all(self, commands: list[bytes], worker: int = 0) -> list[bytes]:
+        """Apply packed commands as one entry. Raises the first error."""
+        return [body_of(result) for result in self.results(commands, worker)]

@@ -35,6 +35,11 @@ RESPONSES: dict[int, Any] = {
 }
 
 
+def command(op: int, request: Any = b"", identity: bytes = b"") -> bytes:
+    """Pack a request, which is a message or its bytes."""
+    return pack_command(op, request if isinstance(request, bytes) else request.SerializeToString(), identity)
+
+
 class Member:
     """`apply` and `ask` return the response message, or raise CallFailed."""
 
@@ -63,35 +68,40 @@ class Member:
         self.state.close()
         self.open()
 
+    def commit_and_restart(self) -> None:
+        self.state.commit()
+        self.restart()
+
     def close(self) -> None:
         self.state.close()
 
-    def apply(self, op: int, request: Any) -> Any:
-        body = request if isinstance(request, bytes) else request.SerializeToString()
-        self.log.append(pack_chunk(ORIGIN, len(self.log), [pack_command(op, body)]))
-        (result,) = self._apply_entry(len(self.log) - 1)
-        return _response(op, result)
+    def apply(self, op: int, request: Any, identity: bytes = b"") -> Any:
+        (result,) = self.results([command(op, request, identity)])
+        return _response(op, body_of(result))
+
+    def results(self, commands: list[bytes], worker: int = 0) -> list[bytes]:
+        """Apply packed commands as one entry, sent by an api worker or by storage itself."""
+        self.log.append(pack_chunk(ORIGIN._replace(worker=worker), len(self.log), commands))
+        return self._apply_entry(len(self.log) - 1)
 
     def apply_all(self, commands: list[bytes], worker: int = 0) -> list[bytes]:
-        """Apply packed commands as one entry, sent by an api worker or by storage itself. Returns the bodies of the
-        answers. A refused command has none.
-        """
-        origin = Origin(MEMBER_ID, ORIGIN.incarnation, worker)
-        self.log.append(pack_chunk(origin, len(self.log), commands))
-        return [result[5:] if not result[0] else b"" for result in self._apply_entry(len(self.log) - 1)]
+        """The bodies of those results. A refused command has none."""
+        return [b"" if result[0] else body_of(result) for result in self.results(commands, worker)]
+
+    def read(self, op: int, request: Any, identity: bytes = b"") -> bytes | DeferredAnswer:
+        """The body of the answer to a question, or the work that remains for it."""
+        (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [command(op, request, identity)]))
+        (result,) = self.reads.chunk(chunk)
+        return result if isinstance(result, DeferredAnswer) else body_of(result)
 
     def ask(self, op: int, request: Any) -> Any:
         self.state.begin_turn(self.now)
-        body = request if isinstance(request, bytes) else request.SerializeToString()
-        (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [pack_command(op, body)]))
-        (result,) = self.reads.chunk(chunk)
-        if isinstance(result, DeferredAnswer):
-            return RESPONSES[op].FromString(self.finish(result))
-        assert isinstance(result, bytes)
-        return _response(op, result)
+        return _response(op, self.finish(self.read(op, request)))
 
-    def finish(self, deferred: DeferredAnswer) -> bytes:
-        """Do the work of the loop and of a reader thread."""
+    def finish(self, deferred: bytes | DeferredAnswer) -> bytes:
+        """Do the work of the loop and of a reader thread, if an answer needs any."""
+        if isinstance(deferred, bytes):
+            return deferred
         if not isinstance(deferred.work, Scan):
             self.state.commit()
             read = deferred.work.read()
@@ -113,6 +123,9 @@ class Member:
     def range(self, key: bytes, range_end: bytes = b"", **options: Any) -> rpc_pb2.RangeResponse:
         request = rpc_pb2.RangeRequest(key=key, range_end=range_end, **options)
         return self.ask(Op.RANGE, request)
+
+    def grant(self, lease_id: int, ttl: int) -> rpc_pb2.LeaseGrantResponse:
+        return self.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=ttl))
 
     def compact(self, revision: int, physical: bool = False) -> rpc_pb2.CompactionResponse:
         request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
@@ -136,9 +149,14 @@ class Member:
         return [failed(errors.NO_SPACE) if isinstance(each, OutOfSpace) else each for each in results]
 
 
-def _response(op: int, result: bytes) -> Any:
+def body_of(result: bytes) -> bytes:
+    """The answer in a packed result. Raises CallFailed for an error."""
     error_id, body = result[0], result[5:]
     assert len(body) == int.from_bytes(result[1:5], "little")
     if error_id:
         raise CallFailed(errors.by_id(error_id))
+    return body
+
+
+def _response(op: int, body: bytes) -> Any:
     return RESPONSES[op].FromString(body) if op in RESPONSES else body

@@ -22,31 +22,13 @@ from quorate.wire.messages import (
     Part,
     RoleReport,
     pack_chunk,
-    pack_command,
     unpack_results,
 )
-from quorate.wire.sockets import Address, Channel, Endpoint
+from quorate.wire.sockets import Address, Endpoint
+from tests.storage.member import command
+from tests.wire.sides import STORAGE, Side
 
 CLUSTER_ID, MEMBER_ID = 11, 22
-
-
-class Neighbour:
-    """A neighbour process of storage that records the messages it receives."""
-
-    def __init__(self, directory: Path, address: Address) -> None:
-        self.endpoint = Endpoint(directory, address)
-        self.hellos: list[bytes] = []
-        self.heard: list[tuple[int, bytes]] = []
-        self.endpoint.when_opened(lambda _channel, hello: self.hellos.append(hello))
-        self.channel: Channel = self.endpoint.connect(Address(Part.STORAGE))
-
-    def turn(self) -> None:
-        for _, messages in self.endpoint.receive():
-            self.heard += messages
-        self.endpoint.flush()
-
-    def of(self, kind: Kind) -> list[bytes]:
-        return [body for heard, body in self.heard if heard == kind]
 
 
 class Ring:
@@ -54,7 +36,7 @@ class Ring:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.neighbours: list[Neighbour] = []
+        self.neighbours: list[Side] = []
         self.index = 0
         self.quota_bytes: int | None = None
         self.compaction = ("periodic", "0")
@@ -68,8 +50,8 @@ class Ring:
         self.until(self.all_have_met)
         self.start()
 
-    def neighbour(self, address: Address) -> Neighbour:
-        self.neighbours.append(Neighbour(self.directory, address))
+    def neighbour(self, address: Address) -> Side:
+        self.neighbours.append(Side(self.directory, address, STORAGE))
         return self.neighbours[-1]
 
     def start_storage(self) -> None:
@@ -86,7 +68,7 @@ class Ring:
             feature_enabled=lambda _name: False,
         )
         self.state = State(self.directory / "db", 2, 300_000, time.monotonic(), self.quota_bytes)
-        self.endpoint = Endpoint(self.directory, Address(Part.STORAGE))
+        self.endpoint = Endpoint(self.directory, STORAGE)
         self.service = StorageService(self.state, self.endpoint, settings, system.clock, logs.named("storage"))
 
     def stop_storage(self) -> None:
@@ -98,7 +80,7 @@ class Ring:
     def start_storage_again(self) -> None:
         """Start a stopped storage, and wait until all neighbours have its new hello."""
         for each in self.neighbours:
-            each.hellos = []
+            each.opened = []
         self.start_storage()
         self.until(self.all_have_met)
 
@@ -109,7 +91,7 @@ class Ring:
 
     def all_have_met(self) -> bool:
         channels = self.endpoint.channels.values()
-        return len(channels) == 3 and all(each.opened for each in channels) and all(n.hellos for n in self.neighbours)
+        return len(channels) == 3 and all(each.opened for each in channels) and all(n.opened for n in self.neighbours)
 
     @property
     def origin(self) -> Origin:
@@ -136,8 +118,42 @@ class Ring:
         """The next `count` RESULTS messages."""
         self.until(lambda: len(self.api.of(Kind.RESULTS)) >= count)
         heard = [unpack_results(body) for body in self.api.of(Kind.RESULTS)]
-        self.api.heard = []
+        self.api.received = []
         return heard
+
+    def apply(self, *commands: bytes) -> None:
+        """Send an entry and wait for its answer."""
+        self.entry(*commands)
+        self.results()
+
+    def result(self) -> tuple[int, bytes]:
+        """The error id and the body of the only answer."""
+        ((*_, [result]),) = self.results()
+        return result
+
+    def received(self, neighbour: Side, kind: Kind) -> list[bytes]:
+        """The messages of this kind, once the neighbour has one."""
+        self.until(lambda: neighbour.of(kind))
+        return neighbour.of(kind)
+
+    def snapshot(self) -> bytes:
+        """Request a snapshot. Returns the message that announces it."""
+        self.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
+        (body,) = self.received(self.consensus, Kind.SNAPSHOT_READY)
+        return body
+
+    def compact(self, revision: int) -> None:
+        """Compact, and wait until the records are deleted from the disk."""
+        self.apply(compaction(revision))
+        self.read(command(Op.COMPACTED, revision.to_bytes(8, "little")), number=5, kind=Kind.LOCAL)
+        assert [(5, 0)] == [(number, first) for number, _, first, _ in self.results()]
+
+    def free_many_pages(self, value_bytes: int = 2000) -> None:
+        """Write a thousand versions of ten keys, and compact them."""
+        for number in range(10):
+            self.entry(*[put(b"k%d" % number, b"v" * value_bytes)] * 100)
+        self.results(10)
+        self.compact(self.state.store.revision)
 
     def close(self) -> None:
         self.stop_storage()
@@ -145,9 +161,23 @@ class Ring:
             each.endpoint.close()
 
 
-def put(key: bytes, value: bytes = b"v") -> bytes:
-    return pack_command(Op.PUT, rpc_pb2.PutRequest(key=key, value=value).SerializeToString())
+def put(key: bytes, value: bytes = b"v", **options: Any) -> bytes:
+    return command(Op.PUT, rpc_pb2.PutRequest(key=key, value=value, **options))
 
 
-def get(key: bytes, range_end: bytes = b"") -> bytes:
-    return pack_command(Op.RANGE, rpc_pb2.RangeRequest(key=key, range_end=range_end).SerializeToString())
+def get(key: bytes, range_end: bytes = b"", **options: Any) -> bytes:
+    return command(Op.RANGE, rpc_pb2.RangeRequest(key=key, range_end=range_end, **options))
+
+
+def grant(lease_id: int, ttl: int = 600) -> bytes:
+    return command(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=ttl))
+
+
+def compaction(revision: int) -> bytes:
+    return command(Op.COMPACT, rpc_pb2.CompactionRequest(revision=revision))
+
+
+def fill_disk(state: State) -> None:
+    """Keep the database from growing."""
+    (pages,) = state.database.connection.execute("PRAGMA page_count").fetchone()
+    state.database.connection.execute(f"PRAGMA max_page_count = {pages}")

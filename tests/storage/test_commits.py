@@ -2,6 +2,7 @@
 
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,31 +17,22 @@ from quorate.wire import errors
 from quorate.wire.backups import pack_order
 from quorate.wire.messages import APPLIED, SPACE, UNBOUNDED, Kind, Op, pack_command
 from tests.storage.member import Member
-from tests.storage.ring import Ring, get, put
+from tests.storage.ring import Ring, compaction, fill_disk, get, put
 
 
 def test_a_checkpoint_starts_at_its_limit_and_not_before(ring: Ring) -> None:
     database = ring.state.database
-    asked = 0
-    start = database.start_checkpoint
-
-    def counted() -> None:
-        nonlocal asked
-        asked += 1
-        start()
-
-    database.start_checkpoint = counted  # type: ignore[method-assign]
+    start = database.start_checkpoint = Mock(wraps=database.start_checkpoint)
     for number in range(60):
         ring.entry(put(b"k%d" % number, b"v" * 400_000))
     ring.results(60)
     ring.until(lambda: not ring.state.is_dirty and not database.checkpoint_is_running)
-    made = asked
+    made = start.call_count
     assert 1 <= made <= 2, "24 MB are one checkpoint and perhaps the start of the next"
     for number in range(20):
-        ring.entry(put(b"small%d" % number))
-        ring.results()
+        ring.apply(put(b"small%d" % number))
         ring.until(lambda: not ring.state.is_dirty)
-    assert made == asked
+    assert made == start.call_count
 
 
 def test_reported_rows_are_synced_although_a_read_blocks_the_checkpoint(tmp_path, monkeypatch):
@@ -81,9 +73,7 @@ def put_more_than_fits(ring: Ring) -> None:
 
 def begin_to_put_more_than_fits(ring: Ring) -> None:
     """Send the same puts without reading the answers."""
-    execute = ring.state.database.connection.execute
-    (pages,) = execute("PRAGMA page_count").fetchone()
-    execute(f"PRAGMA max_page_count = {pages}")
+    fill_disk(ring.state)
     ring.entry(*[put(b"k%d" % number, b"v" * 5000) for number in range(20)])
 
 
@@ -92,7 +82,7 @@ def test_a_full_disk_loses_nothing_and_work_continues_with_new_space(ring: Ring)
     ring.until(lambda: ring.service.state.space.disk_is_full)
     assert 20 == len(ring.state.database.pending)
     ring.read(get(b"k19"), number=1)
-    ((_, _, _, [(_, body)]),) = ring.results()
+    _, body = ring.result()
     assert 1 == rpc_pb2.RangeResponse.FromString(body).count
     execute = ring.state.database.connection.execute
     execute("PRAGMA max_page_count = 1000000")
@@ -111,7 +101,7 @@ def test_a_full_disk_rejects_local_writes_and_raises_no_cluster_alarm(ring: Ring
     ring.results()
     too_large = pack_command(Op.OUT_OF_SPACE, (5000).to_bytes(8, "little"))
     ring.read(too_large, number=1, kind=Kind.LOCAL)
-    ((_, _, _, [(error_id, _)]),) = ring.results()
+    error_id, _ = ring.result()
     assert errors.NO_SPACE.id == error_id
     assert not ring.consensus.of(Kind.PROPOSE)
     ring.state.database.connection.execute("PRAGMA max_page_count = 1000000")
@@ -126,8 +116,7 @@ def test_with_a_full_disk_a_member_lags_once_its_memory_limit_is_reached(ring, m
     put_more_than_fits(ring)
     ring.until(lambda: ring.service.commits.is_swamped)
     told = ring.consensus.of(Kind.APPLIED)
-    ring.entry(*[put(b"more%d" % number) for number in range(100)])
-    ring.results()
+    ring.apply(*[put(b"more%d" % number) for number in range(100)])
     assert set(told) == set(ring.consensus.of(Kind.APPLIED))
     ring.state.database.connection.execute("PRAGMA max_page_count = 1000000")
     ring.until(lambda: any(APPLIED.unpack(body)[0] == ring.index for body in ring.consensus.of(Kind.APPLIED)))
@@ -138,8 +127,7 @@ def test_with_a_full_disk_a_member_lags_once_its_memory_limit_is_reached(ring, m
 def test_a_full_disk_does_not_change_the_result_of_reads_of_the_past(ring, range_end, is_rewound, monkeypatch):
     if not is_rewound:
         monkeypatch.setattr(kvstore, "REWOUND_REVISIONS_MIN", 0)
-    ring.entry(put(b"old", b"1"), put(b"old", b"2"))
-    ring.results()
+    ring.apply(put(b"old", b"1"), put(b"old", b"2"))
     ring.until(lambda: not ring.state.is_dirty)
     put_more_than_fits(ring)
     request = rpc_pb2.TxnRequest()
@@ -148,7 +136,7 @@ def test_a_full_disk_does_not_change_the_result_of_reads_of_the_past(ring, range
         asked = rpc_pb2.RangeRequest(key=b"old", range_end=range_end, revision=revision)
         request.success.add().request_range.CopyFrom(asked)
     ring.entry(pack_command(Op.TXN, request.SerializeToString()))
-    ((_, _, _, [(error_id, body)]),) = ring.results()
+    error_id, body = ring.result()
     assert not error_id
     _, *found = rpc_pb2.TxnResponse.FromString(body).responses
     assert [b"1", b"2", b"2"] == [each.response_range.kvs[-1].value for each in found]
@@ -175,18 +163,15 @@ TAKES_ROOM = {
 def test_with_a_full_disk_no_waiting_request_is_forgotten(ring, command, monkeypatch):
     monkeypatch.setattr(ranges, "INLINE_KEYS_MAX", 0)
     monkeypatch.setattr(commits, "DISK_FULL_S", 0.1)
-    execute = ring.state.database.connection.execute
-    (pages,) = execute("PRAGMA page_count").fetchone()
-    execute(f"PRAGMA max_page_count = {pages}")
-    ring.entry(*[put(b"k%d" % number, b"v" * 5000) for number in range(20)])
-    ring.entry(pack_command(Op.COMPACT, rpc_pb2.CompactionRequest(revision=21).SerializeToString()))
+    begin_to_put_more_than_fits(ring)
+    ring.entry(compaction(21))
     ring.results(2)
     ring.read(command, command, number=1)
     refused = [error_id for _, _, _, results in ring.results(2) for error_id, _ in results]
     assert [errors.NO_SPACE.id] * 2 == refused
-    execute("PRAGMA max_page_count = 1000000")
+    ring.state.database.connection.execute("PRAGMA max_page_count = 1000000")
     ring.read(command, number=2)
-    ((_, _, _, [(error_id, _)]),) = ring.results()
+    error_id, _ = ring.result()
     assert not error_id
 
 
@@ -201,8 +186,7 @@ def test_a_compaction_that_a_full_disk_reverted_is_repeated(member: Member, is_w
         member.compaction.advance()
     assert member.compaction.is_due != is_whole
     execute = member.state.database.connection.execute
-    (pages,) = execute("PRAGMA page_count").fetchone()
-    execute(f"PRAGMA max_page_count = {pages}")
+    fill_disk(member.state)
     for number in range(40):
         member.put(b"large%d" % number, b"v" * 20_000)
     with pytest.raises(DiskFull):

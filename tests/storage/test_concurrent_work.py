@@ -21,15 +21,12 @@ WITHIN_S = 5.0
 
 def test_a_snapshot_that_arrives_during_a_defragmentation_replaces_the_file(ring: Ring) -> None:
     """etcd #20650, #20271: the defragmentation replaced the file of the snapshot with its own."""
-    ring.entry(put(b"kept", b"in the image"))
-    ring.results()
-    ring.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
-    ring.until(lambda: ring.consensus.of(Kind.SNAPSHOT_READY))
-    (body,) = ring.consensus.of(Kind.SNAPSHOT_READY)
+    ring.apply(put(b"kept", b"in the image"))
+    body = ring.snapshot()
     image = Path(body[SNAPSHOT_POSITION.size :].decode())
     arrived = image.with_name("arrived.db")
     arrived.write_bytes(image.read_bytes())
-    fill_and_free(ring)
+    ring.free_many_pages(4000)  # enough for several slices
     ring.read(pack_command(Op.DEFRAGMENT, b""), number=8, kind=Kind.LOCAL)
     ring.until(lambda: ring.service.vacuum.is_due)
     before = ring.state.database.size_bytes
@@ -45,24 +42,12 @@ def test_a_snapshot_that_arrives_during_a_defragmentation_replaces_the_file(ring
     ring.start_storage_again()
     ring.index = 1
     ring.start()
-    ring.api.heard = []
+    ring.api.received = []
     ring.entry(put(b"new", b"behind the image"), number=9)
     ring.read(get(b"\0", b"\0"), number=10)
     results = {number: found[0][1] for number, _, _, found in ring.results(2)}
     response = rpc_pb2.RangeResponse.FromString(results[10])
     assert {pair.key: pair.mod_revision for pair in response.kvs} == {b"kept": 2, b"new": 3}
-
-
-def fill_and_free(ring: Ring) -> None:
-    """Leave enough free pages for several slices."""
-    for number in range(10):
-        ring.entry(*[put(b"k%d" % number, b"v" * 4000)] * 100)
-    ring.results(10)
-    revision = ring.state.store.revision
-    ring.entry(pack_command(Op.COMPACT, rpc_pb2.CompactionRequest(revision=revision).SerializeToString()))
-    ring.results()
-    ring.read(pack_command(Op.COMPACTED, revision.to_bytes(8, "little")), number=5, kind=Kind.LOCAL)
-    ring.results()
 
 
 def test_a_long_read_of_history_delays_no_other_work(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -78,8 +63,7 @@ def test_a_long_read_of_history_delays_no_other_work(ring: Ring, monkeypatch: py
 
     monkeypatch.setattr(EventRead, "read", slow)
     try:
-        ring.entry(put(b"a", b"1"))
-        ring.results()
+        ring.apply(put(b"a", b"1"))
         question = HISTORY_READ.pack(1, 2, 2, 1000, 1 << 20, False, 1) + b"a"
         ring.watch.channel.send(Kind.HISTORY_READ, question)
         ring.until(begun.is_set)
@@ -87,7 +71,7 @@ def test_a_long_read_of_history_delays_no_other_work(ring: Ring, monkeypatch: py
             ring.entry(put(b"a", b"%d" % number), number=number)
             ring.read(get(b"a"), number=100 + number)
             ring.until(lambda: sum(len(unpack_results(body)[3]) for body in ring.api.of(Kind.RESULTS)) == 2)
-            ring.api.heard = []
+            ring.api.received = []
         ring.until(lambda: not ring.state.is_dirty)
         ring.until(lambda: len(ring.watch.of(Kind.EVENTS)) >= 21)
         assert not ring.watch.of(Kind.HISTORY)
@@ -98,9 +82,7 @@ def test_a_long_read_of_history_delays_no_other_work(ring: Ring, monkeypatch: py
 
 def test_orders_to_take_and_to_install_a_snapshot_run_in_turn(ring: Ring) -> None:
     ring.entry(put(b"a", b"1"))
-    ring.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
-    ring.until(lambda: ring.consensus.of(Kind.SNAPSHOT_READY))
-    (body,) = ring.consensus.of(Kind.SNAPSHOT_READY)
+    body = ring.snapshot()
     assert (1, 5) == SNAPSHOT_POSITION.unpack_from(body)
     path = Path(body[SNAPSHOT_POSITION.size :].decode())
     ring.consensus.channel.send(Kind.SNAPSHOT_INSTALL, body)
@@ -121,6 +103,5 @@ def test_a_snapshot_without_disk_space_is_taken_later(ring: Ring, monkeypatch: p
     monkeypatch.setattr(snapshot, "create", full_at_first)
     monkeypatch.setattr(snapshots, "RETRY_S", 0.05)
     ring.entry(put(b"a", b"1"))
-    ring.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
-    ring.until(lambda: ring.consensus.of(Kind.SNAPSHOT_READY))
+    ring.snapshot()
     assert 2 == len(attempts)

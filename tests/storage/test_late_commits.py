@@ -12,7 +12,7 @@ from quorate.storage.db import schema
 from quorate.storage.mvcc import ranges
 from quorate.wire.messages import EVENTS, SNAPSHOT_POSITION, STORAGE_HELLO, Kind, Op, pack_command
 from quorate.wire.watching import HistoryRead, pack_history_read
-from tests.storage.ring import Ring, get, put
+from tests.storage.ring import Ring, compaction, get, grant, put
 
 
 @pytest.fixture(autouse=True)
@@ -22,8 +22,7 @@ def never_by_time(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def put_and_pause(ring: Ring, key: bytes = b"key") -> None:
     """Apply a put, and let the loop wait without input."""
-    ring.entry(put(key, b"the value"))
-    ring.results()
+    ring.apply(put(key, b"the value"))
     for _ in range(5):
         ring.service.turn(1)
 
@@ -49,16 +48,10 @@ def test_the_puts_of_a_quiet_member_share_one_transaction(ring: Ring, monkeypatc
     assert before + 1 == ring.state.database.commits
 
 
-def grant(lease_id: int) -> bytes:
-    return pack_command(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=600).SerializeToString())
-
-
 URGENT: dict[str, Callable[[Ring], None]] = {
     "many bytes": lambda ring: ring.entry(put(b"large", bytes(commits.URGENT_BYTES))),
     "many commands without rows": lambda ring: ring.entry(*map(grant, range(1, commits.URGENT_COMMANDS + 1))),
-    "a compaction": lambda ring: ring.entry(
-        pack_command(Op.COMPACT, rpc_pb2.CompactionRequest(revision=2).SerializeToString())
-    ),
+    "a compaction": lambda ring: ring.entry(compaction(2)),
     "little space under the quota": lambda ring: setattr(ring.state.space, "quota_bytes", commits.URGENT_LEFT_BYTES),
     "a full disk": lambda ring: ring.state.space.on_disk_full(),
 }
@@ -83,22 +76,19 @@ def test_a_list_in_a_thread_sees_the_waiting_rows(ring: Ring, monkeypatch: pytes
     monkeypatch.setattr(ranges, "INLINE_KEYS_MAX", 0)
     put_and_pause(ring)
     ring.read(get(b"a", b"z"))
-    ((*_, [(_, body)]),) = ring.results()
+    _, body = ring.result()
     assert [b"key"] == [pair.key for pair in rpc_pb2.RangeResponse.FromString(body).kvs]
 
 
 def test_a_watcher_catches_up_with_the_waiting_rows(ring: Ring) -> None:
     put_and_pause(ring)
     ring.watch.channel.send(Kind.HISTORY_READ, pack_history_read(HistoryRead(1, 2, 2, 10, 1000, False, b"key", b"")))
-    ring.until(lambda: ring.watch.of(Kind.HISTORY))
-    assert b"the value" in ring.watch.of(Kind.HISTORY)[0]
+    assert b"the value" in ring.received(ring.watch, Kind.HISTORY)[0]
 
 
 def test_a_snapshot_has_the_waiting_rows(ring: Ring) -> None:
     put_and_pause(ring)
-    ring.consensus.channel.send(Kind.SNAPSHOT_REQUEST)
-    ring.until(lambda: ring.consensus.of(Kind.SNAPSHOT_READY))
-    assert (1, 5) == SNAPSHOT_POSITION.unpack_from(ring.consensus.of(Kind.SNAPSHOT_READY)[0])
+    assert (1, 5) == SNAPSHOT_POSITION.unpack_from(ring.snapshot())
 
 
 def test_the_status_counts_the_changes_of_its_own_turn_and_watch_still_gets_them(ring: Ring) -> None:
@@ -115,7 +105,7 @@ def test_the_status_counts_the_changes_of_its_own_turn_and_watch_still_gets_them
 def test_a_crash_asks_the_log_for_the_waiting_rows_and_no_read_goes_back(ring: Ring) -> None:
     put_and_pause(ring)
     restart(ring)
-    assert (0, 0) == STORAGE_HELLO.unpack_from(ring.consensus.hellos[0])
+    assert (0, 0) == STORAGE_HELLO.unpack_from(ring.consensus.opened[0])
     ring.read(get(b"key"), number=1, kind=Kind.LOCAL)
     ring.until(lambda: ring.service._held)
     ring.entry(put(b"key", b"the value"), index=1)

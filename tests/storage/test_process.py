@@ -34,8 +34,9 @@ from quorate.wire.messages import (
     unpack_results,
 )
 from quorate.wire.sockets import Address
-from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Neighbour
+from tests.storage.ring import CLUSTER_ID, MEMBER_ID
 from tests.storage.twin import Twin
+from tests.wire.sides import STORAGE, Side
 
 OPS: dict[type, int] = {
     rpc_pb2.PutRequest: Op.PUT,
@@ -55,19 +56,19 @@ class Process:
         self.config_path = directory / "config.json"
         configuration.render(config, self.config_path)
         self.log: list[bytes] = []
-        self.consensus = Neighbour(config.run_path, Address(Part.CONSENSUS))
-        self.api = Neighbour(config.run_path, Address(Part.API))
+        self.consensus = Side(config.run_path, Address(Part.CONSENSUS), STORAGE)
+        self.api = Side(config.run_path, Address(Part.API), STORAGE)
         self.running: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
         """Start the process and send the entries that its hello asks for."""
-        self.consensus.hellos = []
-        self.api.hellos = []
+        self.consensus.opened = []
+        self.api.opened = []
         environment = dict(os.environ, QUORATE_CONFIG=str(self.config_path))
         environment["PYTHONPATH"] = os.pathsep.join(sys.path)
         self.running = subprocess.Popen([sys.executable, "-m", "quorate.storage"], env=environment)
-        self.until(lambda: self.consensus.hellos and self.api.hellos)
-        applied, _ = STORAGE_HELLO.unpack_from(self.consensus.hellos[0])
+        self.until(lambda: self.consensus.opened and self.api.opened)
+        applied, _ = STORAGE_HELLO.unpack_from(self.consensus.opened[0])
         self.consensus.channel.send(Kind.START, START.pack(CLUSTER_ID, MEMBER_ID, applied + 1, len(self.log)))
         for index in range(applied, len(self.log)):
             self._send(index)
@@ -174,7 +175,7 @@ def test_a_stop_writes_all_rows_first(process: Process) -> None:
     assert 0 == process.kill(signal.SIGTERM)
     assert not Path(f"{process.config.database_path}-wal").exists()
     process.start()
-    assert (1, 0) == STORAGE_HELLO.unpack_from(process.consensus.hellos[0])
+    assert (1, 0) == STORAGE_HELLO.unpack_from(process.consensus.opened[0])
 
 
 def test_a_damaged_database_is_replaced_by_an_empty_one(process: Process) -> None:
@@ -183,7 +184,7 @@ def test_a_damaged_database_is_replaced_by_an_empty_one(process: Process) -> Non
     damaged = b"these are not the pages of a database" * 200
     path.write_bytes(damaged)
     process.start()
-    assert (0, 1) == STORAGE_HELLO.unpack_from(process.consensus.hellos[0])
+    assert (0, 1) == STORAGE_HELLO.unpack_from(process.consensus.opened[0])
     (kept,) = (path.parent / "quarantine").glob("*/db")
     assert damaged == kept.read_bytes()
 

@@ -42,7 +42,6 @@ def test_an_entry_does_not_postpone_the_sign_of_life() -> None:
 def test_the_loop_counts_the_bytes_and_waits_for_a_longer_pause(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
     position = ring.service._position
     monkeypatch.setattr(position, "is_due", lambda *_: False)
-    ring.entry(put(b"a", bytes(1000)))
-    ring.results()
+    ring.apply(put(b"a", bytes(1000)))
     assert position.entry_bytes > 1000
     assert 120 == ring.service._patience_ms(flushed=True)

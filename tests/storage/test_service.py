@@ -38,7 +38,7 @@ from quorate.wire.messages import (
     unpack_results,
 )
 from quorate.wire.sockets import Address
-from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Ring, get, put
+from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Ring, compaction, fill_disk, get, grant, put
 
 
 def test_a_put_is_answered_to_its_worker_and_published_to_watch(ring: Ring) -> None:
@@ -47,8 +47,7 @@ def test_a_put_is_answered_to_its_worker_and_published_to_watch(ring: Ring) -> N
     assert (9, ring.api.endpoint.incarnation, 0) == (number, incarnation, first)
     header = rpc_pb2.PutResponse.FromString(results[1][1]).header
     assert (CLUSTER_ID, MEMBER_ID, 3, 5) == (header.cluster_id, header.member_id, header.revision, header.raft_term)
-    ring.until(lambda: ring.watch.of(Kind.EVENTS))
-    assert (1, 3, 2) == EVENTS.unpack_from(ring.watch.of(Kind.EVENTS)[0])
+    assert (1, 3, 2) == EVENTS.unpack_from(ring.received(ring.watch, Kind.EVENTS)[0])
 
 
 def test_a_linearizable_and_a_serializable_read_see_the_entries_before_them(ring: Ring) -> None:
@@ -71,8 +70,7 @@ def test_only_the_origin_is_answered(ring: Ring) -> None:
 
 def test_a_rejected_proposal_of_storage_changes_nothing(ring: Ring) -> None:
     ring.consensus.channel.send(Kind.REFUSE, REFUSE.pack(1, ring.endpoint.incarnation, errors.TOO_MANY_REQUESTS.id))
-    ring.entry(put(b"a"))
-    ring.results()
+    ring.apply(put(b"a"))
     assert 2 == ring.state.store.revision
 
 
@@ -90,8 +88,7 @@ def test_an_entry_that_was_applied_is_not_applied_again(ring: Ring) -> None:
 @pytest.mark.parametrize("is_started", [True, False])
 def test_a_member_that_waits_for_its_cluster_answers_only_probes(ring, monkeypatch, is_started, database):
     if database != "empty":
-        ring.entry(put(b"a"))
-        ring.results()
+        ring.apply(put(b"a"))
         ring.until(lambda: not ring.state.is_dirty)
     ring.stop_storage()
     ring.start_storage_again()
@@ -114,12 +111,11 @@ def test_a_member_that_waits_for_its_cluster_answers_only_probes(ring, monkeypat
 
 
 def test_after_a_restart_local_reads_wait_for_the_replay(ring: Ring) -> None:
-    ring.entry(put(b"a"))
-    ring.results()
+    ring.apply(put(b"a"))
     ring.until(lambda: not ring.state.is_dirty)
     ring.stop_storage()
     ring.start_storage_again()
-    assert (1, 0) == STORAGE_HELLO.unpack_from(ring.consensus.hellos[0])
+    assert (1, 0) == STORAGE_HELLO.unpack_from(ring.consensus.opened[0])
     ring.read(get(b"b"), number=1, kind=Kind.LOCAL)
     ring.until(lambda: not ring.api.channel.backlog_bytes)
     ring.index = 2  # committed before the restart and lost in it
@@ -147,8 +143,7 @@ def test_storage_that_never_rests_reports_its_applied_index(ring: Ring, monkeypa
 
 def test_storage_reports_its_applied_and_durable_index(ring: Ring) -> None:
     ring.entry(put(b"a"))
-    ring.until(lambda: ring.consensus.of(Kind.APPLIED))
-    assert (1, 0) == APPLIED.unpack(ring.consensus.of(Kind.APPLIED)[-1])
+    assert (1, 0) == APPLIED.unpack(ring.received(ring.consensus, Kind.APPLIED)[-1])
     ring.until(lambda: not ring.state.is_dirty)
     ring.state.database.start_checkpoint()
     ring.until(lambda: APPLIED.unpack(ring.consensus.of(Kind.APPLIED)[-1]) == (1, 1))
@@ -184,10 +179,8 @@ class LargeList:
         self.ring = ring
         self.values = [b"%05d" % number * (self.VALUE_BYTES // 5) for number in range(self.KEYS)]
         for start in range(0, self.KEYS, 50):
-            ring.entry(*[put(b"k%05d" % number, self.values[number]) for number in range(start, start + 50)])
-            ring.results()
-        request = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", limit=limit)
-        ring.read(pack_command(Op.RANGE, request.SerializeToString()), number=4)
+            ring.apply(*[put(b"k%05d" % number, self.values[number]) for number in range(start, start + 50)])
+        ring.read(get(b"k", b"l", limit=limit), number=4)
         ring.until(lambda: ring.service.answers._late)
         (self.flow,) = (answer.flow for answer in ring.service.answers._late.values())
         ring.until(lambda: ring.api.of(Kind.RESULT_PART))
@@ -200,8 +193,7 @@ class LargeList:
             self.ring.service.turn(1)
 
     def announced(self) -> int:
-        self.ring.until(lambda: self.ring.api.of(Kind.RESULT_SIZE))
-        ((*_, size),) = map(RESULT_BYTES.unpack, self.ring.api.of(Kind.RESULT_SIZE))
+        ((*_, size),) = map(RESULT_BYTES.unpack, self.ring.received(self.ring.api, Kind.RESULT_SIZE))
         return size
 
     def received(self) -> int:
@@ -216,8 +208,7 @@ class LargeList:
 
     def overwrite_and_compact(self) -> None:
         self.ring.entry(put(b"k00549", b"newer"), put(b"k00599", b"newer"))
-        compaction = rpc_pb2.CompactionRequest(revision=self.ring.state.store.revision + 2)
-        self.ring.entry(pack_command(Op.COMPACT, compaction.SerializeToString()))
+        self.ring.entry(compaction(self.ring.state.store.revision + 2))
 
     def response(self) -> rpc_pb2.RangeResponse:
         parts = partial(self.ring.api.of, Kind.RESULT_PART)
@@ -291,7 +282,7 @@ def test_a_paced_list_that_is_too_large_fails_before_it_is_read(ring: Ring, monk
     ring.until(lambda: ring.api.of(Kind.RESULTS))
     assert large.received() < 1_000_000
     assert not ring.api.of(Kind.RESULT_SIZE)
-    ((*_, [(error_id, _text)]),) = ring.results()
+    error_id, _text = ring.result()
     assert errors.TOO_MANY_REQUESTS.id == error_id
 
 
@@ -311,31 +302,14 @@ def test_a_list_is_not_read_to_its_end_if(end: str, is_paced: bool, ring: Ring, 
     assert not ring.service.answers.is_late
 
 
-def compact(ring: Ring, revision: int) -> None:
-    """Compact, and wait until the records are deleted from the disk."""
-    request = rpc_pb2.CompactionRequest(revision=revision)
-    ring.entry(pack_command(Op.COMPACT, request.SerializeToString()))
-    ring.results()
-    ring.read(pack_command(Op.COMPACTED, revision.to_bytes(8, "little")), number=5, kind=Kind.LOCAL)
-    assert [(5, 0)] == [(number, first) for number, _, first, _ in ring.results()]
-
-
 def test_a_physical_compaction_is_answered_after_the_deletion(ring: Ring) -> None:
-    ring.entry(*[put(b"a")] * 100)
-    ring.results()
-    compact(ring, 101)
+    ring.apply(*[put(b"a")] * 100)
+    ring.compact(101)
     assert (1,) == ring.state.database.connection.execute("SELECT count(*) FROM history").fetchone()
 
 
-def free_many_pages(ring: Ring) -> None:
-    for number in range(10):
-        ring.entry(*[put(b"k%d" % number, b"v" * 2000)] * 100)
-    ring.results(10)
-    compact(ring, 1001)
-
-
 def test_a_defragmentation_does_not_interrupt_other_work(ring: Ring) -> None:
-    free_many_pages(ring)
+    ring.free_many_pages()
     before = ring.state.database.size_bytes
     assert before > 2_000_000
     ring.read(pack_command(Op.DEFRAGMENT, b""), get(b"k1"), number=8, kind=Kind.LOCAL)
@@ -348,7 +322,7 @@ def test_a_defragmentation_does_not_interrupt_other_work(ring: Ring) -> None:
 @pytest.mark.parametrize("is_busy", [True, False])
 def test_a_defragmentation_beside_requests_syncs_in_small_steps(ring: Ring, monkeypatch, is_busy: bool) -> None:
     monkeypatch.setattr(background, "BUSY_S", 1e9 if is_busy else -1)
-    free_many_pages(ring)
+    ring.free_many_pages()
     assert 0 == ring.state.database.durable_index
     ring.read(pack_command(Op.DEFRAGMENT, b""), number=8, kind=Kind.LOCAL)
     ring.results()
@@ -356,7 +330,7 @@ def test_a_defragmentation_beside_requests_syncs_in_small_steps(ring: Ring, monk
 
 
 def test_many_free_pages_are_released_after_a_start(ring: Ring) -> None:
-    free_many_pages(ring)
+    ring.free_many_pages()
     for megabytes, begins in ((0, False), (100, False), (1, True)):
         ring.stop_storage()
         ring.defrag_megabytes = megabytes
@@ -379,8 +353,7 @@ def test_a_failed_background_verification_does_not_count_as_success(ring, monkey
 
 
 def test_an_entry_that_takes_long_is_counted_and_logged(ring, caplog, monkeypatch):
-    ring.entry(put(b"a", b"1"))
-    ring.results()
+    ring.apply(put(b"a", b"1"))
     assert ring.service.slow_applies == 0
     monkeypatch.setattr(ring.service, "_slow_apply_s", 0.0)
     ring.entry(put(b"a", b"2"), number=1)
@@ -390,18 +363,15 @@ def test_an_entry_that_takes_long_is_counted_and_logged(ring, caplog, monkeypatc
 
 
 def test_the_leader_expires_a_lease_and_its_keys_in_one_revision(ring: Ring) -> None:
-    ring.entry(pack_command(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=7, TTL=2).SerializeToString()))
-    ring.entry(
-        *[pack_command(Op.PUT, rpc_pb2.PutRequest(key=key, lease=7).SerializeToString()) for key in (b"b", b"a")]
-    )
+    ring.entry(grant(7, 2))
+    ring.entry(put(b"b", b"", lease=7), put(b"a", b"", lease=7))
     ring.results(2)
     ring.state.lessor.leases[7].deadline = 0.0
     ring.state.lessor._deadlines = [(0.0, 7)]
     ring.until(lambda: ring.consensus.of(Kind.READ))
     assert not ring.consensus.of(Kind.PROPOSE), "no quorum said yet that this member leads"
     ring.consensus.channel.send(Kind.READ, ring.consensus.of(Kind.READ)[0])
-    ring.until(lambda: ring.consensus.of(Kind.PROPOSE))
-    (chunk,) = chunks_of(ring.consensus.of(Kind.PROPOSE)[0])
+    (chunk,) = chunks_of(ring.received(ring.consensus, Kind.PROPOSE)[0])
     assert STORAGE_WORKER == chunk.origin.worker
     ((op, _, body),) = commands_of(chunk.commands)
     ring.entry(pack_command(op, body), origin=chunk.origin)
@@ -411,8 +381,7 @@ def test_the_leader_expires_a_lease_and_its_keys_in_one_revision(ring: Ring) -> 
 
 
 def test_the_first_entry_of_a_leader_extends_every_lease(ring: Ring) -> None:
-    ring.entry(pack_command(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=7, TTL=60).SerializeToString()))
-    ring.results()
+    ring.apply(grant(7, 60))
     lease = ring.state.lessor.leases[7]
     lease.deadline = 0.0
     ring.state.lessor._deadlines = [(0.0, 7)]
@@ -423,8 +392,7 @@ def test_the_first_entry_of_a_leader_extends_every_lease(ring: Ring) -> None:
 
 
 def test_a_leader_ends_no_lease_before_it_has_applied_earlier_entries(ring: Ring) -> None:
-    ring.entry(pack_command(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=7, TTL=60).SerializeToString()))
-    ring.results()
+    ring.apply(grant(7, 60))
     role = RoleReport(CLUSTER_ID, MEMBER_ID, 6, MEMBER_ID, ring.index, True, False)
     ring.consensus.channel.send(Kind.ROLE, role.pack())
     ring.state.lessor._deadlines = [(0.0, 7)]
@@ -441,8 +409,7 @@ def test_a_full_database_raises_the_alarm_before_it_rejects_writes(ring: Ring) -
     ring.service.state.space.quota_bytes = 1
     ring.entry(put(b"a"))
     ring.read(pack_command(Op.OUT_OF_SPACE, b""), number=1, kind=Kind.LOCAL)
-    ring.until(lambda: ring.consensus.of(Kind.PROPOSE))
-    (chunk,) = chunks_of(ring.consensus.of(Kind.PROPOSE)[0])
+    (chunk,) = chunks_of(ring.received(ring.consensus, Kind.PROPOSE)[0])
     ((op, _, body),) = commands_of(chunk.commands)
     assert Op.ALARM == op
     request = rpc_pb2.AlarmRequest.FromString(body)
@@ -456,7 +423,7 @@ def test_a_rejection_is_sent_even_if_its_alarm_cannot_be_proposed(ring: Ring, mo
     monkeypatch.setattr(answers, "ALARM_S_MAX", 0.05)
     ring.service.state.space.quota_bytes = 1
     ring.entry(put(b"a"))
-    ((_, _, _, [(error_id, _)]),) = ring.results()
+    error_id, _ = ring.result()
     assert errors.NO_SPACE.id == error_id
 
 
@@ -473,11 +440,9 @@ def test_a_disarmed_alarm_is_raised_again_at_once(ring: Ring) -> None:
 
 
 def test_metrics_are_sent_on_request(ring: Ring) -> None:
-    ring.entry(put(b"a"), put(b"b"))
-    ring.results()
+    ring.apply(put(b"a"), put(b"b"))
     ring.api.channel.send(Kind.METRICS_READ, (7).to_bytes(8, "little"))
-    ring.until(lambda: ring.api.of(Kind.METRICS))
-    (body,) = ring.api.of(Kind.METRICS)
+    (body,) = ring.received(ring.api, Kind.METRICS)
     assert body[:8] == (7).to_bytes(8, "little")
     assert b"\netcd_debugging_mvcc_keys_total 2.0\n" in body
     assert b"\netcd_mvcc_put_total 2.0\n" in body
@@ -502,9 +467,7 @@ def test_a_corruption_check_names_the_differing_member(ring: Ring, monkeypatch: 
     ((index, member_id, value),) = (corruption.REPORT.unpack(body) for body in proposed(ring, Op.CORRUPT_REPORT))
     assert (2, MEMBER_ID) == (index, member_id)
     reports = [(MEMBER_ID, value), (33, value), (44, value ^ 1)]
-    ring.entry(
-        *(pack_command(Op.CORRUPT_REPORT, corruption.REPORT.pack(2, number, found)) for number, found in reports)
-    )
+    ring.entry(*(pack_command(Op.CORRUPT_REPORT, corruption.REPORT.pack(2, *report)) for report in reports))
     ring.until(lambda: proposed(ring, Op.ALARM))
     (alarm,) = map(rpc_pb2.AlarmRequest.FromString, proposed(ring, Op.ALARM))
     assert (44, rpc_pb2.CORRUPT) == (alarm.memberID, alarm.alarm)
@@ -515,7 +478,7 @@ def test_the_leader_proposes_checks_and_compactions(ring: Ring) -> None:
     ring.corrupt_check_ms = 10
     ring.compaction = ("periodic", "50ms")
     ring.start_storage()
-    ring.until(lambda: all(len(each.hellos) == 2 for each in ring.neighbours))
+    ring.until(lambda: all(len(each.opened) == 2 for each in ring.neighbours))
     ring.start()
     ring.entry(put(b"a", b"1"))
     ring.until(lambda: proposed(ring, Op.CORRUPT_CHECK) and proposed(ring, Op.COMPACT))
@@ -535,15 +498,11 @@ def test_the_rest_of_an_undecodable_entry_has_no_effect(ring: Ring) -> None:
 @pytest.mark.parametrize("is_full", [False, True], ids=["", "with a full disk"])
 def test_reads_use_no_memory_permanently(ring: Ring, is_full: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kvstore, "RECENT_BYTES_MAX", 100_000)
-    ring.entry(*[put(b"k%d" % number, b"v" * 5000) for number in range(100)])
-    ring.results()
+    ring.apply(*[put(b"k%d" % number, b"v" * 5000) for number in range(100)])
     ring.until(lambda: not ring.state.is_dirty)
     if is_full:
-        execute = ring.state.database.connection.execute
-        (pages,) = execute("PRAGMA page_count").fetchone()
-        execute(f"PRAGMA max_page_count = {pages}")
-        ring.entry(*[put(b"more%d" % number, b"v" * 5000) for number in range(20)])
-        ring.results()
+        fill_disk(ring.state)
+        ring.apply(*[put(b"more%d" % number, b"v" * 5000) for number in range(20)])
     for number in range(100):
         ring.read(get(b"k%d" % number), number=number)
         ring.results()
@@ -552,5 +511,5 @@ def test_reads_use_no_memory_permanently(ring: Ring, is_full: bool, monkeypatch:
     assert remembered < (400_000 if is_full else 200_000)
     if is_full:
         ring.read(get(b"more19"))
-        ((_, _, _, [(_, body)]),) = ring.results()
+        _, body = ring.result()
         assert 1 == rpc_pb2.RangeResponse.FromString(body).count

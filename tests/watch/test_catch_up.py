@@ -1,5 +1,6 @@
 """Watchers that lag and read history in slices."""
 
+from itertools import product
 from random import Random
 
 import pytest
@@ -21,9 +22,9 @@ class Measured(Store):
         super().__init__()
         self.reads: list[HistoryRead] = []
 
-    def read(self, read: HistoryRead, revision: int, previous_hidden: bool = False) -> bytes:
+    def read(self, read: HistoryRead, revision: int) -> bytes:
         self.reads.append(read)
-        return super().read(read, revision, previous_hidden)
+        return super().read(read, revision)
 
 
 @pytest.fixture
@@ -100,30 +101,19 @@ def test_watchers_that_share_a_slice_receive_their_own_events(world: WatchWorld)
         {"fragment": True, "prev_kv": True},
     ]
     clients = [world.client() for _ in range(3)]
-    asked = [(client, form, start) for client in clients for form in forms for start in (2, 7, last - 30)]
-    for client in clients:
-        for number, (_, form, start) in enumerate(each for each in asked if each[0] is client):
-            client.create(b"a", b"", start_revision=start, watch_id=number + 1, **form)
+    asked = list(enumerate(product(forms, (2, 7, last - 30)), 1))
+    for client, (watch_id, (form, start)) in product(clients, asked):
+        client.create(b"a", start_revision=start, watch_id=watch_id, **form)
     clients[0].take(0)
     for _ in range(40):
         world.step()
     clients[1].cancel(1)
     clients[0].take(1 << 60)
     world.run()
-    for client in clients:
-        for number, (_, form, start) in enumerate(each for each in asked if each[0] is client):
-            if client is clients[1] and number == 0:
-                continue
-            wanted = []
-            for change in world.store.changes(start, last):
-                if change.event.type in form.get("filters", ()):  # type: ignore[operator]
-                    continue
-                event = type(change.event)()
-                event.CopyFrom(change.event)
-                if "prev_kv" not in form:
-                    event.ClearField("prev_kv")
-                wanted.append(event)
-            assert client.events(number + 1) == wanted
+    for client, (watch_id, (form, start)) in product(clients, asked):
+        if client is not clients[1] or watch_id != 1:
+            wanted = world.store.seen(start, b"a", b"", form.get("filters", ()), "prev_kv" in form)
+            assert client.events(watch_id) == wanted
 
 
 def test_a_watch_from_a_negative_revision_does_not_affect_others(world: WatchWorld) -> None:

@@ -2,15 +2,14 @@
 history.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 
 import pytest
 
 from quorate.api.v3rpc import watch_stream
-from quorate.proto import kv_pb2
 from quorate.watch import broadcaster, catch_up, groups
-from tests.watch.world import Client, WatchWorld, within
+from tests.watch.world import Client, WatchWorld
 
 KEYS = [b"a", b"aa", b"ab", b"b", b"ba", b"c", b"\xff"]
 RANGES = [
@@ -37,19 +36,6 @@ class Watcher:
     filters: list[int]
     previous: bool
     cancelled: bool = False
-    progress: list[int] = field(default_factory=list)
-
-
-def expected(world: WatchWorld, watcher: Watcher, first: int) -> list[kv_pb2.Event]:
-    events = []
-    for change in world.store.changes(first, world.store.revision):
-        if within(watcher.key, watcher.range_end, change.event.kv.key) and change.event.type not in watcher.filters:
-            event = kv_pb2.Event()
-            event.CopyFrom(change.event)
-            if not watcher.previous:
-                event.ClearField("prev_kv")
-            events.append(event)
-    return events
 
 
 def check(world: WatchWorld, watcher: Watcher) -> None:
@@ -60,7 +46,7 @@ def check(world: WatchWorld, watcher: Watcher) -> None:
     assert responses[0].created, "the answer to create comes first"
     first = watcher.start_revision or created[0].header.revision + 1
     events = [event for response in responses for event in response.events]
-    wanted = expected(world, watcher, first)
+    wanted = world.store.seen(first, watcher.key, watcher.range_end, watcher.filters, watcher.previous)
     ended = [response for response in responses if response.canceled]
     if ended:
         assert responses[-1].canceled, "nothing comes behind the end"

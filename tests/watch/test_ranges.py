@@ -10,7 +10,7 @@ from quorate.watch.groups import ClientStream, Fan, Group, Worker
 from quorate.watch.ranges import LENGTHS_MAX, Ranges
 from quorate.wire.ranges import OPEN_END, prefix_end
 from quorate.wire.watching import HANDLE_BYTES
-from tests.watch.world import within
+from tests.storage.twin import within
 
 KEYS = st.binary(min_size=1, max_size=4).map(lambda raw: bytes(b"\x00\x01ab\xff"[byte % 5] for byte in raw))
 
@@ -40,7 +40,7 @@ def test_a_key_is_found_in_exactly_the_ranges_that_contain_it(steps, keys):
         found.add(key, range_end, number)
         twin[number] = key, range_end
         for wanted in (*keys, key):
-            assert sorted(found.match(wanted)) == [n for n, (k, e) in twin.items() if within(k, e, wanted)]
+            assert sorted(found.match(wanted)) == [n for n, (k, e) in twin.items() if within(wanted, k, e)]
     for number, (key, range_end) in twin.items():
         found.remove(key, range_end, number)
     assert not found

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -136,11 +137,8 @@ class Neighbours:
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Neighbours]:
-    neighbours = Neighbours(tmp_path)
-    try:
+    with closing(Neighbours(tmp_path)) as neighbours:
         yield neighbours
-    finally:
-        neighbours.close()
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ function of its random numbers.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from struct import unpack_from
@@ -20,6 +20,7 @@ from quorate.watch.groups import Worker
 from quorate.watch.service import perform
 from quorate.wire.messages import EVENT, EVENTS, record_id
 from quorate.wire.watching import WATCH_NEEDS, HistoryRead, pack_history, pack_history_compacted
+from tests.storage.twin import within
 
 REQUEST_BYTES_MAX = 1_572_864
 
@@ -31,12 +32,6 @@ class Recorded:
     revision: int
     sub: int
     event: kv_pb2.Event  # with prev_kv if the key existed before
-
-
-def within(key: bytes, range_end: bytes, wanted: bytes) -> bool:
-    if not range_end:
-        return wanted == key
-    return key <= wanted and (range_end == b"\0" or wanted < range_end)
 
 
 class Store:
@@ -56,24 +51,17 @@ class Store:
             if value is None and before is None:
                 continue
             revision = self.revision + 1
-            event = kv_pb2.Event()
+            event = kv_pb2.Event(kv=kv_pb2.KeyValue(key=key, mod_revision=revision))
             if before is not None and before.mod_revision < revision:
                 event.prev_kv.CopyFrom(before)
             if value is None:
                 event.type = kv_pb2.Event.DELETE
-                event.kv.CopyFrom(kv_pb2.KeyValue(key=key, mod_revision=revision))
                 del self._live[key]
             else:
                 assert before is None or before.mod_revision < revision, "a key is put once in a transaction"
-                event.kv.CopyFrom(
-                    kv_pb2.KeyValue(
-                        key=key,
-                        value=value,
-                        create_revision=before.create_revision if before else revision,
-                        mod_revision=revision,
-                        version=before.version + 1 if before else 1,
-                    )
-                )
+                event.kv.value = value
+                event.kv.create_revision = before.create_revision if before else revision
+                event.kv.version = before.version + 1 if before else 1
                 self._live[key] = event.kv
             done.append(Recorded(revision, len(done), event))
         if done:
@@ -86,6 +74,14 @@ class Store:
     def changes(self, first: int, last: int) -> list[Recorded]:
         return [change for change in self.history if first <= change.revision <= last]
 
+    def seen(self, first: int, key: bytes, end: bytes, filters: Sequence[int], prev_kv: bool) -> list[kv_pb2.Event]:
+        """The events that a watcher from revision `first` on has to get."""
+        return [
+            event if prev_kv else kv_pb2.Event(type=event.type, kv=event.kv)
+            for event in (change.event for change in self.changes(first, self.revision))
+            if within(event.kv.key, key, end) and event.type not in filters
+        ]
+
     def packed(self, change: Recorded, previous: bool) -> bytes:
         event = change.event
         key_value = event.kv.SerializeToString()
@@ -97,7 +93,7 @@ class Store:
         changes = self.changes(before + 1, after)
         return EVENTS.pack(before, after, len(changes)) + b"".join(self.packed(one, previous) for one in changes)
 
-    def read(self, read: HistoryRead, revision: int, previous_hidden: bool = False) -> bytes:
+    def read(self, read: HistoryRead, revision: int) -> bytes:
         """The answer of a store that has applied up to `revision`."""
         if read.first_revision < self.compact_revision:
             return pack_history_compacted(read.request_id, self.compact_revision)
@@ -107,9 +103,9 @@ class Store:
         while complete < last and len(events) < read.revisions_max:
             complete += 1
             events += [
-                self.packed(change, read.with_previous and not previous_hidden)
+                self.packed(change, read.with_previous)
                 for change in self.changes(complete, complete)
-                if within(read.key, read.range_end, change.event.kv.key)
+                if within(change.event.kv.key, read.key, read.range_end)
             ]
         return pack_history(read.request_id, complete, events)
 
@@ -158,24 +154,17 @@ class Client:
         if room > 0 and self.stream.is_blocked:
             self.stream.writable()
 
+    def send(self, **request: object) -> None:
+        self.stream.receive(rpc_pb2.WatchRequest(**request).SerializeToString())
+
     def create(self, key: bytes, range_end: bytes = b"", **options: object) -> None:
-        request = rpc_pb2.WatchRequest()
-        request.create_request.key = key
-        request.create_request.range_end = range_end
-        for name, value in options.items():
-            if name == "filters":
-                request.create_request.filters.extend(value)  # type: ignore[arg-type]
-            else:
-                setattr(request.create_request, name, value)
-        self.stream.receive(request.SerializeToString())
+        self.send(create_request={"key": key, "range_end": range_end, **options})
 
     def cancel(self, watch_id: int) -> None:
-        self.stream.receive(
-            rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=watch_id)).SerializeToString()
-        )
+        self.send(cancel_request={"watch_id": watch_id})
 
     def progress(self) -> None:
-        self.stream.receive(rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString())
+        self.send(progress_request=rpc_pb2.WatchProgressRequest())
 
     def of(self, watch_id: int) -> list[rpc_pb2.WatchResponse]:
         return [response for response in self.responses if response.watch_id == watch_id]

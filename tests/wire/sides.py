@@ -1,11 +1,12 @@
 """Two endpoints whose turns a test runs."""
 
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from harness import deadlines
-from quorate.wire.messages import Part
-from quorate.wire.sockets import Address, Channel, Endpoint, Message
+from quorate.wire.messages import Kind, Part
+from quorate.wire.sockets import Address, Endpoint, Message
 
 API = Address(Part.API, 0)
 STORAGE = Address(Part.STORAGE)
@@ -14,16 +15,16 @@ STORAGE = Address(Part.STORAGE)
 class Side:
     """One process of a pair, driven by the test."""
 
-    def __init__(self, directory: Path, own: Address, peer: Address, hello: bytes) -> None:
+    def __init__(self, directory: Path, own: Address, peer: Address, hello: bytes = b"") -> None:
         self.endpoint = Endpoint(directory, own)
         self.opened: list[bytes] = []
         self.received: list[Message] = []
         self.frames = 0
-        self.endpoint.when_opened(self._when_opened)
+        self.endpoint.when_opened(lambda _channel, greeting: self.opened.append(greeting))
         self.channel = self.endpoint.connect(peer, lambda: hello)
 
-    def _when_opened(self, channel: Channel, hello: bytes) -> None:
-        self.opened.append(hello)
+    def of(self, kind: Kind) -> list[bytes]:
+        return [body for received, body in self.received if received == kind]
 
     def turn(self) -> None:
         for _channel, messages in self.endpoint.receive():
@@ -32,8 +33,7 @@ class Side:
         self.endpoint.flush()
 
 
-def until(condition: object, *sides: Side) -> None:
-    assert callable(condition)
+def until(condition: Callable[[], object], *sides: Side) -> None:
     deadline = time.monotonic() + 10
     while not condition():
         deadlines.check(deadline)

@@ -147,12 +147,8 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
     and leases.
     """
     made = Guarded(tmp_path_factory.mktemp("rights") / "db")
-    permission = auth_pb2.Permission
-    for name, kind, key, end in (("writer", permission.WRITE, b"w", b"x"), ("single", permission.READ, b"s", b"")):
-        made.do("root", Op.USER_ADD, rpc_pb2.AuthUserAddRequest(name=name, hashedPassword="aA=="))
-        made.do("root", Op.ROLE_ADD, rpc_pb2.AuthRoleAddRequest(name=name))
-        made.permit("root", name, kind, key, end)
-        made.do("root", Op.USER_GRANT_ROLE, rpc_pb2.AuthUserGrantRoleRequest(user=name, role=name))
+    made.add_user("writer", auth_pb2.Permission.WRITE, b"w", b"x")
+    made.add_user("single", auth_pb2.Permission.READ, b"s", b"")
     for lease_id, key in ((ALICES_LEASE, b"a"), (ROOTS_LEASE, b"z")):
         made.do("root", Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=60))
         made.do("root", Op.PUT, rpc_pb2.PutRequest(key=key, value=b"secret", lease=lease_id))
@@ -165,7 +161,7 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
 def test_known_bypasses_of_etcds_permissions_fail(member: Guarded, attempt: Attempt) -> None:
     before = member.state.store.revision
     if attempt.op in QUESTIONS:
-        found = error_of(member.question, member.identity(attempt.user), attempt.op, attempt.request)
+        found = error_of(member.read, attempt.op, attempt.request, member.identity(attempt.user))
     else:
         found = error_of(member.do, attempt.user, attempt.op, attempt.request)
     assert found == attempt.refusal

@@ -1,7 +1,6 @@
 """Users, roles, tokens: the rule and the error of every command, and its effect on the auth revision."""
 
 import base64
-from typing import cast
 
 import pytest
 from google.protobuf.message import Message
@@ -26,16 +25,12 @@ def add_user(store: AuthStore, name: str, caller: Caller | None = None) -> None:
     apply(store, Op.USER_ADD, rpc_pb2.AuthUserAddRequest(name=name, hashedPassword=HASH), caller)
 
 
-def grant(
-    store: AuthStore,
-    role: str,
-    kind: auth_pb2.Permission.Type.ValueType,
-    key: bytes,
-    end: bytes = b"",
-    by: Caller | None = None,
-) -> None:
-    perm = auth_pb2.Permission(permType=kind, key=key, range_end=end)
-    apply(store, Op.ROLE_GRANT_PERMISSION, rpc_pb2.AuthRoleGrantPermissionRequest(name=role, perm=perm), by)
+def granting(role: str, key: bytes, end: bytes = b"", kind: int = auth_pb2.Permission.READ) -> Message:
+    return rpc_pb2.AuthRoleGrantPermissionRequest(name=role, perm={"permType": kind, "key": key, "range_end": end})
+
+
+def grant(store: AuthStore, role: str, kind: int, key: bytes, end: bytes = b"", by: Caller | None = None) -> None:
+    apply(store, Op.ROLE_GRANT_PERMISSION, granting(role, key, end, kind), by)
 
 
 def give(store: AuthStore, user: str, role: str, by: Caller | None = None) -> None:
@@ -99,7 +94,7 @@ def test_a_caller_needs_the_permission_for_the_whole_range(store: AuthStore) -> 
 
 def test_a_permission_of_an_unknown_kind_permits_nothing(store: AuthStore) -> None:
     apply(store, Op.ROLE_ADD, rpc_pb2.AuthRoleAddRequest(name="odd"), at(store, "root"))
-    grant(store, "odd", cast("auth_pb2.Permission.Type.ValueType", 77), b"a", by=at(store, "root"))
+    grant(store, "odd", 77, b"a", by=at(store, "root"))
     give(store, "bob", "odd", at(store, "root"))
     fails(errors.PERMISSION_DENIED, lambda: store.check_keys(at(store, "bob"), False, b"a"))
     fails(errors.PERMISSION_DENIED, lambda: store.check_keys(at(store, "bob"), True, b"a"))
@@ -173,16 +168,8 @@ def test_root_cannot_remove_its_own_rights_while_auth_is_on(store: AuthStore) ->
         (Op.ROLE_ADD, rpc_pb2.AuthRoleAddRequest(name="ab"), errors.ROLE_ALREADY_EXIST),
         (Op.ROLE_DELETE, rpc_pb2.AuthRoleDeleteRequest(role="x"), errors.ROLE_NOT_FOUND),
         (Op.ROLE_GRANT_PERMISSION, rpc_pb2.AuthRoleGrantPermissionRequest(name="ab"), errors.PERMISSION_NOT_GIVEN),
-        (
-            Op.ROLE_GRANT_PERMISSION,
-            rpc_pb2.AuthRoleGrantPermissionRequest(name="x", perm=auth_pb2.Permission(key=b"a")),
-            errors.ROLE_NOT_FOUND,
-        ),
-        (
-            Op.ROLE_GRANT_PERMISSION,
-            rpc_pb2.AuthRoleGrantPermissionRequest(name="ab", perm=auth_pb2.Permission(key=b"b", range_end=b"a")),
-            errors.INVALID_AUTH_MGMT,
-        ),
+        (Op.ROLE_GRANT_PERMISSION, granting("x", b"a"), errors.ROLE_NOT_FOUND),
+        (Op.ROLE_GRANT_PERMISSION, granting("ab", b"b", b"a"), errors.INVALID_AUTH_MGMT),
         (
             Op.ROLE_REVOKE_PERMISSION,
             rpc_pb2.AuthRoleRevokePermissionRequest(role="ab", key=b"a"),
@@ -300,10 +287,7 @@ class TestRequests:
 
     def test_a_put_with_a_lease_touches_every_key_of_the_lease(self, store: AuthStore, access: Access) -> None:
         access.check_put(at(store, "alice"), rpc_pb2.PutRequest(key=b"b", lease=1))
-        fails(
-            errors.PERMISSION_DENIED,
-            lambda: access.check_put(at(store, "alice"), rpc_pb2.PutRequest(key=b"b", lease=2)),
-        )
+        fails(errors.PERMISSION_DENIED, access.check_put, at(store, "alice"), rpc_pb2.PutRequest(key=b"b", lease=2))
 
     @pytest.mark.parametrize("write_only", [rpc_pb2.PutRequest(key=b"w"), rpc_pb2.PutRequest(key=b"w", prev_kv=True)])
     def test_returning_the_previous_pair_also_reads(self, store, access, write_only):

@@ -19,8 +19,8 @@ from tests.storage.v2.members import NOON_NS, member_of
 @pytest.fixture
 def member(tmp_path: Path) -> Member:
     made = Member(tmp_path / "db")
-    made.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=7, TTL=1000))
-    made.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=-8, TTL=10))
+    made.grant(7, 1000)
+    made.grant(-8, 10)
     for number in range(300):
         made.put(b"k%d" % (number % 100), b"v" * number)
     made.put(b"leased", b"1", lease=7)

@@ -2,14 +2,13 @@
 
 import resource
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from quorate.proto import rpc_pb2
 from quorate.storage.backup import restoration
 from quorate.storage.db import schema
 from quorate.storage.db.schema import DamagedDatabase
@@ -32,6 +31,13 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "db"
 
 
+@pytest.fixture
+def member(path: Path) -> Iterator[Member]:
+    with closing(Member(path)) as member:
+        member.log = [b""] * 10  # the entries that the database has
+        yield member
+
+
 READS: list[Callable[[Member], Any]] = [
     lambda member: member.range(b"k5"),
     lambda member: member.range(b"k", b"l"),
@@ -42,14 +48,10 @@ READS: list[Callable[[Member], Any]] = [
 
 
 @pytest.mark.parametrize("read", READS)
-def test_every_read_detects_a_flipped_bit(path: Path, read: Callable[[Member], Any]) -> None:
-    member = Member.__new__(Member)
-    member.path, member.quota_bytes, member.term, member.now, member.log = path, None, 3, 1000.0, [b""] * 10
-    member.open()
+def test_every_read_detects_a_flipped_bit(member: Member, read: Callable[[Member], Any]) -> None:
     assert b"value" == member.range(b"k4").kvs[0].value
     with pytest.raises(DamagedDatabase, match="is not what was written"):
         read(member)
-    member.close()
 
 
 def test_a_backup_with_a_flipped_bit_is_rejected_without_its_digest(path: Path) -> None:
@@ -57,13 +59,8 @@ def test_a_backup_with_a_flipped_bit_is_rejected_without_its_digest(path: Path) 
         restoration.contents(path)
 
 
-def test_a_delete_does_not_need_the_value(path: Path) -> None:
-    member = Member.__new__(Member)
-    member.path, member.quota_bytes, member.term, member.now, member.log = path, None, 3, 1000.0, [b""] * 10
-    member.open()
-    response: rpc_pb2.DeleteRangeResponse = member.delete(b"k5")
-    assert 1 == response.deleted
-    member.close()
+def test_a_delete_does_not_need_the_value(member: Member) -> None:
+    assert 1 == member.delete(b"k5").deleted
 
 
 def test_a_full_disk_is_not_reported_as_damage(tmp_path: Path) -> None:

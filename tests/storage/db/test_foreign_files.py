@@ -29,13 +29,8 @@ def image(tmp_path: Path) -> Path:
     path = tmp_path / "image"
     pair = kv_pb2.KeyValue(key=b"a", value=b"1", create_revision=2, mod_revision=2, version=1, lease=9)
     users = AuthData(False, 1, [auth_pb2.User(name=b"root")], [])
-    importer.write(
-        path,
-        [EtcdRecord(2, 0, False, pair.SerializeToString())],
-        {9: TimeToLive(60, 60)},
-        users,
-        CompactRevisions(-1, -1),
-    )
+    records = [EtcdRecord(2, 0, False, pair.SerializeToString())]
+    importer.write(path, records, {9: TimeToLive(60, 60)}, users, CompactRevisions(-1, -1))
     change(path, "UPDATE state SET applied_index = ?", INDEX)
     return path
 

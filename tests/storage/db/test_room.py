@@ -39,8 +39,7 @@ def test_an_error_of_a_full_disk_keeps_all_rows_pending(tmp_path, monkeypatch, n
                 member.state.commit()
             assert 1 == len(member.state.database.pending)
         is_full = False
-        member.state.commit()
-        member.restart()
+        member.commit_and_restart()
         assert b"v" == member.range(b"k").kvs[0].value
         member.close()
 

@@ -11,7 +11,6 @@ import sqlite_utils
 from quorate.storage.db import schema
 from tests.ctl.offline import utl
 from tests.storage.backup.files import written
-from tests.storage.member import Member
 
 
 def test_the_text_of_the_schema_is_that_of_the_releases(tmp_path):
@@ -37,21 +36,19 @@ def test_the_same_table_in_another_wording_is_refused(tmp_path):
         schema.check_ours(tmp_path / "db")
 
 
-def test_quorateutl_lists_the_tables_of_a_running_member(tmp_path):
-    with closing(Member(tmp_path / "db")) as member:
-        for key in (b"a", b"b", b"a"):
-            member.put(key, bytes(1000))
-        member.state.commit()
-        result = utl("tables", member.path, "-w", "json")
-        tables = {one["name"]: one for one in map(json.loads, result.stdout.splitlines())}
-        assert list(tables) == ["alarm", "attachment", "auth", "history", "lease", "renewal", "state"]
-        assert tables["lease"] == {"name": "lease", "rows": 0, "bytes": 0}
-        assert tables["history"]["rows"] == 3
-        assert 3000 < tables["history"]["bytes"] < 3100
+def test_quorateutl_lists_the_tables_of_a_running_member(member):
+    for key in (b"a", b"b", b"a"):
+        member.put(key, bytes(1000))
+    member.state.commit()
+    result = utl("tables", member.path, "-w", "json")
+    tables = {one["name"]: one for one in map(json.loads, result.stdout.splitlines())}
+    assert list(tables) == ["alarm", "attachment", "auth", "history", "lease", "renewal", "state"]
+    assert tables["lease"] == {"name": "lease", "rows": 0, "bytes": 0}
+    assert tables["history"]["rows"] == 3
+    assert 3000 < tables["history"]["bytes"] < 3100
 
 
-def test_quorateutl_names_the_command_for_a_backup(tmp_path):
-    with closing(Member(tmp_path / "db")) as member:
-        result = utl("tables", written(member, tmp_path / "backup"))
+def test_quorateutl_names_the_command_for_a_backup(member, tmp_path):
+    result = utl("tables", written(member, tmp_path / "backup"))
     assert result.exit_code == 1
     assert "quorateutl snapshot status" in result.output

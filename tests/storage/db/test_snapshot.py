@@ -1,8 +1,8 @@
 """Snapshots: made while the store continues, checked, and installed in place of another database."""
 
 import os
+import sqlite3
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,13 +16,11 @@ from tests.storage.member import Member
 
 
 @pytest.fixture
-def member(tmp_path: Path) -> Iterator[Member]:
-    made = Member(tmp_path / "snap" / "db")
+def member(member: Member) -> Member:
     for number in range(300):
-        made.put(b"k%03d" % (number % 100), b"v" * 300)
-    made.state.commit()
-    yield made
-    made.close()
+        member.put(b"k%03d" % (number % 100), b"v" * 300)
+    member.state.commit()
+    return member
 
 
 def test_a_snapshot_has_all_committed_rows_and_its_index(member: Member) -> None:
@@ -169,8 +167,6 @@ def test_a_file_that_is_not_a_database_is_reported_in_one_sentence(tmp_path: Pat
 
 
 def test_a_database_of_another_program_is_not_touched(tmp_path: Path) -> None:
-    import sqlite3
-
     path = tmp_path / "db"
     connection = sqlite3.connect(path)
     connection.execute("CREATE TABLE t (x)")

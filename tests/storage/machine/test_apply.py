@@ -13,7 +13,8 @@ from quorate.wire.identity import Caller, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, Origin, chunks_of, pack_chunk, pack_command
 from quorate.wire.requests import PUT_COST_BYTES, check_txn, txn_cost
 from tests.refusals import fails
-from tests.storage.member import CLUSTER_ID, MEMBER_ID, ORIGIN, Member
+from tests.storage.guarded import Guarded
+from tests.storage.member import CLUSTER_ID, MEMBER_ID, ORIGIN, Member, command
 
 ABSENT = rpc_pb2.Compare(key=b"absent", target=rpc_pb2.Compare.VERSION, version=1)  # this compare is false
 
@@ -23,6 +24,12 @@ ALARM = rpc_pb2.AlarmRequest
 def alarm(member: Member, action: Any, kind: Any, member_id: int = MEMBER_ID) -> list[tuple[int, int]]:
     response = member.apply(Op.ALARM, ALARM(action=action, memberID=member_id, alarm=kind))
     return [(each.memberID, each.alarm) for each in response.alarms]
+
+
+def error_ids(member: Member, *commands: bytes, origin: Origin = ORIGIN) -> list[int]:
+    """Apply one chunk, whose results must all be final."""
+    (chunk,) = chunks_of(pack_chunk(origin, 0, list(commands)))
+    return [result[0] for result in member.applier.chunk(chunk)]
 
 
 def put_txn(key: bytes) -> rpc_pb2.TxnRequest:
@@ -39,8 +46,7 @@ def test_alarms_are_switched_listed_and_kept_over_a_restart(member: Member) -> N
     assert [(MEMBER_ID, rpc_pb2.NOSPACE)] == alarm(member, ALARM.ACTIVATE, rpc_pb2.NOSPACE)
     assert [] == alarm(member, ALARM.ACTIVATE, rpc_pb2.NONE)
     alarm(member, ALARM.ACTIVATE, rpc_pb2.CORRUPT, 1)
-    member.state.commit()
-    member.restart()
+    member.commit_and_restart()
     assert [(MEMBER_ID, rpc_pb2.NOSPACE), (1, rpc_pb2.CORRUPT)] == alarm(member, ALARM.GET, rpc_pb2.NONE)
     assert [(1, rpc_pb2.CORRUPT)] == alarm(member, ALARM.GET, rpc_pb2.CORRUPT)
     assert [(1, rpc_pb2.CORRUPT)] == alarm(member, ALARM.DEACTIVATE, rpc_pb2.CORRUPT, 1)
@@ -49,7 +55,7 @@ def test_alarms_are_switched_listed_and_kept_over_a_restart(member: Member) -> N
 
 def test_without_space_only_commands_that_free_some_are_accepted(member: Member) -> None:
     member.put(b"a")
-    member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=10))
+    member.grant(1, 10)
     alarm(member, ALARM.ACTIVATE, rpc_pb2.NOSPACE)
     fails(errors.NO_SPACE, member.put, b"a", b"v")
     fails(errors.NO_SPACE, member.put, b"a", prev_kv=True)
@@ -76,7 +82,7 @@ def test_a_corrupt_cluster_accepts_no_changes(member: Member) -> None:
 
 
 def test_in_a_corrupt_cluster_no_lease_expires(member: Member) -> None:
-    member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=10))
+    member.grant(1, 10)
     member.put(b"a", lease=1)
     expire = [pack_command(Op.LEASE_EXPIRE, EXPIRE.pack(1, 1))]
     alarm(member, ALARM.ACTIVATE, rpc_pb2.CORRUPT)
@@ -117,11 +123,7 @@ def test_storage_also_rejects_a_pair_without_a_key(member: Member) -> None:
 
 def test_an_alarm_stops_the_commands_behind_it_in_the_same_chunk(member: Member) -> None:
     request = ALARM(action=ALARM.ACTIVATE, memberID=1, alarm=rpc_pb2.NOSPACE)
-    commands = [pack_command(Op.ALARM, request.SerializeToString()), pack_command(Op.PUT, b"\x0a\x01a")]
-    (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, commands))
-    _, result = member.applier.chunk(chunk)
-    assert isinstance(result, bytes)
-    assert errors.NO_SPACE.id == result[0]
+    assert errors.NO_SPACE.id == error_ids(member, command(Op.ALARM, request), command(Op.PUT, b"\x0a\x01a"))[1]
 
 
 @pytest.mark.parametrize("kept", ["ignore_value", "ignore_lease"])
@@ -211,18 +213,12 @@ def test_an_overlong_varint_is_decoded_as_by_protobuf(member: Member) -> None:
 
 
 def test_a_command_of_a_newer_version_ends_this_member(member: Member) -> None:
-    (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [pack_command(200, b"")]))
     with pytest.raises(UnknownCommand, match=r"a command of a newer version of Quorate \(number 200\)"):
-        member.applier.chunk(chunk)
+        error_ids(member, command(200))
 
 
 def test_a_command_that_does_not_belong_into_the_log_fails_alone(member: Member) -> None:
-    put = pack_command(Op.PUT, b"\x0a\x01a")
-    (chunk,) = chunks_of(pack_chunk(ORIGIN, 0, [pack_command(Op.TOKEN, b""), put]))
-    unknown, known = member.applier.chunk(chunk)
-    assert isinstance(unknown, bytes)
-    assert isinstance(known, bytes)
-    assert (errors.UNKNOWN_METHOD.id, 0) == (unknown[0], known[0])
+    assert [errors.UNKNOWN_METHOD.id, 0] == error_ids(member, command(Op.TOKEN), command(Op.PUT, b"\x0a\x01a"))
 
 
 # --- maintenance -----------------------------------------------------------------------------------------------------
@@ -258,72 +254,32 @@ def test_a_hash_does_not_depend_on_the_progress_of_a_compaction(member: Member) 
 # --- auth ------------------------------------------------------------------------------------------------------------
 
 
-def as_caller(member: Member, op: int, request: Any, caller: Caller | None) -> int:
-    """Apply a command for a caller. Returns the id of its error."""
-    identity = caller.pack() if caller else b""
-    packed = pack_chunk(ORIGIN, 0, [pack_command(op, request.SerializeToString(), identity)])
-    (chunk,) = chunks_of(packed)
-    (result,) = member.applier.chunk(chunk)
-    assert isinstance(result, bytes)
-    return result[0]
-
-
-@pytest.fixture
-def guarded(member: Member) -> Member:
-    """Auth is enabled; `ann` may write a/."""
-    for name, role in (("root", "root"), ("ann", "writer")):
-        member.applier.auth.apply(
-            Op.USER_ADD, None, rpc_pb2.AuthUserAddRequest(name=name, hashedPassword="aGFzaA==").SerializeToString()
-        )
-        member.applier.auth.apply(Op.ROLE_ADD, None, rpc_pb2.AuthRoleAddRequest(name=role).SerializeToString())
-        member.applier.auth.apply(
-            Op.USER_GRANT_ROLE, None, rpc_pb2.AuthUserGrantRoleRequest(user=name, role=role).SerializeToString()
-        )
-    perm = auth_pb2.Permission(permType=auth_pb2.Permission.WRITE, key=b"a/", range_end=b"a0")
-    member.applier.auth.apply(
-        Op.ROLE_GRANT_PERMISSION,
-        None,
-        rpc_pb2.AuthRoleGrantPermissionRequest(name="writer", perm=perm).SerializeToString(),
-    )
-    assert 0 == as_caller(member, Op.AUTH_ENABLE, rpc_pb2.AuthEnableRequest(), None)
-    return member
-
-
-def caller(member: Member, name: str) -> Caller:
-    return Caller(name, member.applier.auth.revision)
-
-
-def test_permissions_are_checked_when_a_command_is_applied(guarded: Member) -> None:
-    ann, root = caller(guarded, "ann"), caller(guarded, "root")
+def test_permissions_are_checked_when_a_command_is_applied(guarded: Guarded) -> None:
+    guarded.add_user("ann", auth_pb2.Permission.WRITE, b"a/", b"a0")
     put = rpc_pb2.PutRequest(key=b"a/1", value=b"v")
-    assert errors.USER_EMPTY.id == as_caller(guarded, Op.PUT, put, None)
-    assert 0 == as_caller(guarded, Op.PUT, put, ann)
-    assert errors.PERMISSION_DENIED.id == as_caller(guarded, Op.PUT, rpc_pb2.PutRequest(key=b"b"), ann)
-    assert errors.PERMISSION_DENIED.id == as_caller(guarded, Op.COMPACT, rpc_pb2.CompactionRequest(revision=1), ann)
-    assert 0 == as_caller(guarded, Op.COMPACT, rpc_pb2.CompactionRequest(revision=1), root)
+    fails(errors.USER_EMPTY, guarded.do, "", Op.PUT, put)
+    guarded.do("ann", Op.PUT, put)
+    fails(errors.PERMISSION_DENIED, guarded.do, "ann", Op.PUT, rpc_pb2.PutRequest(key=b"b"))
+    fails(errors.PERMISSION_DENIED, guarded.do, "ann", Op.COMPACT, rpc_pb2.CompactionRequest(revision=1))
+    guarded.do("root", Op.COMPACT, rpc_pb2.CompactionRequest(revision=1))
     txn = rpc_pb2.TxnRequest()
     txn.success.add().request_txn.failure.add().request_put.key = b"b"
-    assert errors.PERMISSION_DENIED.id == as_caller(guarded, Op.TXN, txn, ann)
+    fails(errors.PERMISSION_DENIED, guarded.do, "ann", Op.TXN, txn)
 
 
-def test_storages_own_commands_need_no_permission(guarded: Member) -> None:
+def test_storages_own_commands_need_no_permission(guarded: Guarded) -> None:
     request = ALARM(action=ALARM.ACTIVATE, memberID=MEMBER_ID, alarm=rpc_pb2.NOSPACE)
-    command = pack_command(Op.ALARM, request.SerializeToString())
-    (chunk,) = chunks_of(pack_chunk(Origin(MEMBER_ID, 1, 0xFFFF), 0, [command]))
-    (result,) = guarded.applier.chunk(chunk)
-    assert isinstance(result, bytes)
-    assert 0 == result[0]
+    assert [0] == error_ids(guarded, command(Op.ALARM, request), origin=Origin(MEMBER_ID, 1, 0xFFFF))
 
 
-def test_users_roles_and_tokens_survive_a_restart(guarded: Member) -> None:
+def test_users_roles_and_tokens_survive_a_restart(guarded: Guarded) -> None:
     guarded.applier.index = 77
-    grant = TokenGrant("ann", "abcdefghijklmnop", guarded.applier.auth.revision)
+    grant = TokenGrant("alice", "abcdefghijklmnop", guarded.applier.auth.revision)
     guarded.applier.authenticate(grant.pack())
-    guarded.state.commit()
-    guarded.restart()
+    guarded.commit_and_restart()
     auth = guarded.applier.auth
     assert auth.enabled
-    assert caller(guarded, "ann") == auth.caller_of("abcdefghijklmnop.77", int(guarded.now * 1000))
+    assert Caller("alice", auth.revision) == auth.caller_of("abcdefghijklmnop.77", int(guarded.now * 1000))
 
 
 @pytest.mark.parametrize(
@@ -347,9 +303,7 @@ def test_an_undecodable_command_of_the_node_fails_alone(member: Member, op: Op, 
     assert second != MALFORMED
     assert member.applier.data_reports == []
     member.state.database.marks.revision = member.state.store.revision
-    member.state.commit()
-    member.state.close()
-    member.open()
+    member.commit_and_restart()
     assert member.state.store.revision == 2
 
 
@@ -371,7 +325,6 @@ def test_a_nested_put_counts_towards_the_quota(member: Member, branch: str, dept
     write = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"k", value=b"v" * 100))
     request = within(branch, depth, write)
     assert txn_cost(request) == PUT_COST_BYTES + 101
-    alarm = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.ACTIVATE, alarm=rpc_pb2.NOSPACE, memberID=MEMBER_ID)
-    member.apply(Op.ALARM, alarm)
+    alarm(member, ALARM.ACTIVATE, rpc_pb2.NOSPACE)
     fails(errors.NO_SPACE, member.apply, Op.TXN, request)
     assert member.range(b"k").count == 0

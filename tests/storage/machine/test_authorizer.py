@@ -1,10 +1,5 @@
 """Permission checks of commands and questions: a caller's permissions at every place of the log."""
 
-from collections.abc import Iterator
-from contextlib import closing
-from functools import partial
-from pathlib import Path
-
 import pytest
 
 from quorate.proto import rpc_pb2
@@ -12,7 +7,7 @@ from quorate.wire import errors
 from quorate.wire.identity import NODE, UNCHECKED, Caller, Need, TokenGrant
 from quorate.wire.messages import STORAGE_WORKER, Op, pack_command
 from quorate.wire.requests import plain_put_end, plain_range_key
-from tests.refusals import fails
+from tests.refusals import error_of, fails
 from tests.storage.guarded import Guarded
 
 
@@ -20,48 +15,40 @@ def plain_put_key(body: bytes) -> bytes:
     return body[2 : plain_put_end(body)]
 
 
-@pytest.fixture
-def member(tmp_path: Path) -> Iterator[Guarded]:
-    with closing(Guarded(tmp_path / "db")) as member:
-        yield member
-
-
-def test_a_revocation_applies_to_all_later_entries(member: Guarded) -> None:
+def test_a_revocation_applies_to_all_later_entries(guarded: Guarded) -> None:
     put = rpc_pb2.PutRequest(key=b"a", value=b"1").SerializeToString()
-    member.do("alice", Op.PUT, put)
-    admitted = member.identity("alice")
+    guarded.do("alice", Op.PUT, put)
+    admitted = guarded.identity("alice")
     revoke = rpc_pb2.AuthUserRevokeRoleRequest(name="alice", role="alice").SerializeToString()
     commands = [
         pack_command(Op.PUT, put, admitted),
-        pack_command(Op.USER_REVOKE_ROLE, revoke, member.identity("root")),
+        pack_command(Op.USER_REVOKE_ROLE, revoke, guarded.identity("root")),
         pack_command(Op.PUT, put, admitted),
     ]
-    fails(errors.AUTH_OLD_REVISION, lambda: member._raw(commands))
-    assert member.state.store.revision == 3
-    fails(errors.PERMISSION_DENIED, lambda: member.do("alice", Op.PUT, put))
+    fails(errors.AUTH_OLD_REVISION, lambda: guarded.do_all(commands))
+    assert guarded.state.store.revision == 3
+    fails(errors.PERMISSION_DENIED, lambda: guarded.do("alice", Op.PUT, put))
 
 
-def test_an_unverified_token_is_verified_once_auth_is_enabled(member: Guarded) -> None:
+def test_an_unverified_token_is_verified_once_auth_is_enabled(guarded: Guarded) -> None:
     for op, request in ((Op.RANGE, rpc_pb2.RangeRequest(key=b"a")), (Op.STATUS, b""), (Op.PERMISSION, b"\1")):
-        fails(errors.AUTH_OLD_REVISION, partial(member.question, UNCHECKED, op, request))
+        fails(errors.AUTH_OLD_REVISION, guarded.read, op, request, UNCHECKED)
 
 
-def test_enabling_auth_applies_to_the_rest_of_its_chunk(tmp_path: Path) -> None:
-    member = Guarded(tmp_path / "db")
-    member.do("root", Op.AUTH_DISABLE, b"")
+def test_enabling_auth_applies_to_the_rest_of_its_chunk(guarded: Guarded) -> None:
+    guarded.do("root", Op.AUTH_DISABLE, b"")
     put = pack_command(Op.PUT, rpc_pb2.PutRequest(key=b"a").SerializeToString())
-    fails(errors.USER_EMPTY, lambda: member._raw([put, pack_command(Op.AUTH_ENABLE, b""), put]))
-    assert member.state.store.revision == 2
-    member.close()
+    fails(errors.USER_EMPTY, lambda: guarded.do_all([put, pack_command(Op.AUTH_ENABLE, b""), put]))
+    assert guarded.state.store.revision == 2
 
 
 @pytest.mark.parametrize("length", [0, 1, 127, 128, 300])
-def test_plain_puts_are_checked_by_their_key(member: Guarded, length: int) -> None:
+def test_plain_puts_are_checked_by_their_key(guarded: Guarded, length: int) -> None:
     mine, another = (rpc_pb2.PutRequest(key=key, value=b"v" * length).SerializeToString() for key in (b"a", b"c"))
     assert (plain_put_key(mine), plain_put_key(another)) == (b"a", b"c")
-    member.do("alice", Op.PUT, mine)
-    fails(errors.PERMISSION_DENIED, lambda: member.do("alice", Op.PUT, another))
-    fails(errors.PERMISSION_DENIED, lambda: member.do("reader", Op.PUT, mine))
+    guarded.do("alice", Op.PUT, mine)
+    fails(errors.PERMISSION_DENIED, lambda: guarded.do("alice", Op.PUT, another))
+    fails(errors.PERMISSION_DENIED, lambda: guarded.do("reader", Op.PUT, mine))
 
 
 @pytest.mark.parametrize(
@@ -78,12 +65,12 @@ def test_a_put_with_more_than_key_and_value_is_not_plain(request_: rpc_pb2.PutRe
     assert plain_put_key(request_.SerializeToString()) == b""
 
 
-def test_the_checked_key_is_the_written_key_for_every_encoding(member: Guarded) -> None:
+def test_the_checked_key_is_the_written_key_for_every_encoding(guarded: Guarded) -> None:
     """alice may write only "a". With a length of two bytes where one is enough, some decoders would see another key."""
     closed, mine = b"\x0a\x01c\x12\x85\x00hello", b"\x0a\x01a"
     unknown = b"x" * (5 + 0x85 - len(closed) - len(mine) - 2)
-    member.do("alice", Op.PUT, closed + mine + bytes((0x7A, len(unknown))) + unknown)
-    assert [b"a"] == list(member.state.store.index.live)
+    guarded.do("alice", Op.PUT, closed + mine + bytes((0x7A, len(unknown))) + unknown)
+    assert [b"a"] == list(guarded.state.store.index.live)
 
 
 def test_a_request_with_repeated_fields_is_not_plain() -> None:
@@ -108,34 +95,34 @@ def test_a_range_of_one_key_is_plain(request_: rpc_pb2.RangeRequest, key: bytes)
     assert plain_range_key(request_.SerializeToString()) == key
 
 
-def test_a_lease_needs_write_permission_for_all_its_keys(member: Guarded) -> None:
-    member.do("alice", Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60))
-    member.do("root", Op.PUT, rpc_pb2.PutRequest(key=b"z", lease=5))
+def test_a_lease_needs_write_permission_for_all_its_keys(guarded: Guarded) -> None:
+    guarded.do("alice", Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60))
+    guarded.do("root", Op.PUT, rpc_pb2.PutRequest(key=b"z", lease=5))
     attach = rpc_pb2.PutRequest(key=b"a", lease=5)
-    fails(errors.PERMISSION_DENIED, lambda: member.do("alice", Op.PUT, attach))
-    fails(errors.PERMISSION_DENIED, lambda: member.do("alice", Op.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5)))
+    fails(errors.PERMISSION_DENIED, lambda: guarded.do("alice", Op.PUT, attach))
+    fails(errors.PERMISSION_DENIED, lambda: guarded.do("alice", Op.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5)))
     keep_alive = rpc_pb2.LeaseKeepAliveRequest(ID=5)
-    fails(errors.PERMISSION_DENIED, lambda: member.do("alice", Op.LEASE_KEEP_ALIVE, keep_alive))
-    fails(errors.PERMISSION_DENIED, lambda: member.question(member.identity("alice"), Op.LEASE_LEASES, b""))
-    member.do("root", Op.PUT, rpc_pb2.PutRequest(key=b"z"))
-    member.do("alice", Op.PUT, attach)
-    assert 5 in member.state.lessor.leases
-    member.do("alice", Op.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5))
-    assert 5 not in member.state.lessor.leases
+    fails(errors.PERMISSION_DENIED, lambda: guarded.do("alice", Op.LEASE_KEEP_ALIVE, keep_alive))
+    fails(errors.PERMISSION_DENIED, lambda: guarded.read(Op.LEASE_LEASES, b"", guarded.identity("alice")))
+    guarded.do("root", Op.PUT, rpc_pb2.PutRequest(key=b"z"))
+    guarded.do("alice", Op.PUT, attach)
+    assert 5 in guarded.state.lessor.leases
+    guarded.do("alice", Op.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5))
+    assert 5 not in guarded.state.lessor.leases
 
 
-def test_only_storage_itself_can_expire_leases(member: Guarded) -> None:
-    member.do("root", Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60))
-    granted_at = member.state.lessor.leases[5].renewed_index
+def test_only_storage_itself_can_expire_leases(guarded: Guarded) -> None:
+    guarded.do("root", Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60))
+    granted_at = guarded.state.lessor.leases[5].renewed_index
     overdue = (5).to_bytes(8, "little") + granted_at.to_bytes(8, "little")
-    fails(errors.PERMISSION_DENIED, lambda: member.do("alice", Op.LEASE_EXPIRE, overdue))
-    member._raw([pack_command(Op.LEASE_EXPIRE, overdue)], STORAGE_WORKER)
-    assert not member.state.lessor.leases
+    fails(errors.PERMISSION_DENIED, lambda: guarded.do("alice", Op.LEASE_EXPIRE, overdue))
+    guarded.do_all([pack_command(Op.LEASE_EXPIRE, overdue)], STORAGE_WORKER)
+    assert not guarded.state.lessor.leases
 
 
-def test_the_node_itself_may_read_its_state_but_propose_nothing(member: Guarded) -> None:
-    assert member.question(NODE, Op.STATUS, b"")
-    fails(errors.USER_EMPTY, lambda: member.question(b"", Op.STATUS, b""))
+def test_the_node_itself_may_read_its_state_but_propose_nothing(guarded: Guarded) -> None:
+    assert guarded.read(Op.STATUS, b"", NODE)
+    fails(errors.USER_EMPTY, lambda: guarded.read(Op.STATUS, b""))
 
 
 @pytest.mark.parametrize(
@@ -150,21 +137,15 @@ def test_the_node_itself_may_read_its_state_but_propose_nothing(member: Guarded)
         ("", Need.USER, errors.USER_EMPTY),
     ],
 )
-def test_permissions_for_calls_of_other_processes(member, name, need, error):
-    def ask() -> object:
-        return member.question(member.identity(name), Op.PERMISSION, bytes((need,)))
-
-    if error is None:
-        ask()
-    else:
-        fails(error, ask)
+def test_permissions_for_calls_of_other_processes(guarded, name, need, error):
+    assert error == error_of(guarded.read, Op.PERMISSION, bytes((need,)), guarded.identity(name))
 
 
-def test_users_tokens_and_the_revision_survive_a_restart(member: Guarded) -> None:
-    grant = TokenGrant("alice", "abc", member.state.auth.revision)
-    token = rpc_pb2.AuthenticateResponse.FromString(member.do("", Op.AUTHENTICATE, grant.pack())).token
-    before = member.state.auth.revision
-    member.restart()
-    assert member.state.auth.revision == before
-    assert Caller.unpack(member.question(b"", Op.TOKEN, token.encode())) == Caller("alice", before)
-    fails(errors.INVALID_AUTH_TOKEN, lambda: member.question(b"", Op.TOKEN, b"abc.1"))
+def test_users_tokens_and_the_revision_survive_a_restart(guarded: Guarded) -> None:
+    grant = TokenGrant("alice", "abc", guarded.state.auth.revision)
+    token = rpc_pb2.AuthenticateResponse.FromString(guarded.do("", Op.AUTHENTICATE, grant.pack())).token
+    before = guarded.state.auth.revision
+    guarded.restart()
+    assert guarded.state.auth.revision == before
+    assert Caller.unpack(guarded.read(Op.TOKEN, token.encode())) == Caller("alice", before)
+    fails(errors.INVALID_AUTH_TOKEN, lambda: guarded.read(Op.TOKEN, b"abc.1"))

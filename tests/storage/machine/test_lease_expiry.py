@@ -16,7 +16,7 @@ TTL_S = 10
 
 
 def grant(member: Member) -> None:
-    member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=LEASE_ID, TTL=TTL_S))
+    member.grant(LEASE_ID, TTL_S)
     member.apply(Op.PUT, rpc_pb2.PutRequest(key=b"leased", lease=LEASE_ID))
 
 

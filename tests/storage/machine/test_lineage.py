@@ -3,7 +3,6 @@
 from pathlib import Path
 from struct import pack
 
-from quorate.proto import rpc_pb2
 from quorate.storage.backup import restoration
 from quorate.storage.db import snapshot
 from quorate.storage.machine.lessor import RENEWALS_KEPT
@@ -16,7 +15,7 @@ from tests.storage.ring import CLUSTER_ID, MEMBER_ID, Ring, put
 def test_the_lineage_survives_rewritten_renewals_snapshots_and_defragmentation(tmp_path: Path) -> None:
     member = Member(tmp_path / "db")
     assert Lineage() == member.state.lineage.current
-    member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=60))
+    member.grant(1, 60)
     member.state.lineage.note(CLUSTER_ID, 1, b"entry", AppliedKind.BATCH)
     member.state.lineage.note(CLUSTER_ID, 2, b"", AppliedKind.NOOP)
     member.state.commit()
@@ -40,22 +39,20 @@ def restarted(ring: Ring, cluster_id: int) -> None:
     """Start storage again, with a database that was restored for this cluster."""
     ring.stop_storage()
     restoration.renew(ring.directory / "db", ring.index, 1, cluster_id=cluster_id)
-    ring.consensus.heard.clear()
+    ring.consensus.received.clear()
     ring.start_storage()
-    ring.until(lambda: ring.all_have_met() and len(ring.consensus.hellos) == 2)
+    ring.until(lambda: ring.all_have_met() and len(ring.consensus.opened) == 2)
 
 
 def test_the_first_entry_names_the_cluster(ring: Ring) -> None:
-    ring.entry(put(b"a"))
-    ring.results()
+    ring.apply(put(b"a"))
     assert ring.state.lineage.current[:2] == (CLUSTER_ID, 1)
 
 
 def test_a_restored_member_compares_its_keys_with_the_others(ring: Ring) -> None:
     restarted(ring, CLUSTER_ID)
     ring.start(leader=False)
-    ring.until(lambda: ring.consensus.of(Kind.PROPOSE))
-    (chunk,) = chunks_of(ring.consensus.of(Kind.PROPOSE)[0])
+    (chunk,) = chunks_of(ring.received(ring.consensus, Kind.PROPOSE)[0])
     assert [op for op, _, _ in commands_of(chunk.commands)] == [Op.CORRUPT_CHECK]
 
 

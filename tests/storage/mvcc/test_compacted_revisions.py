@@ -13,7 +13,7 @@ def test_the_revision_stays_after_a_compaction_of_its_last_record(member: Member
     deleted = member.delete(b"k").header.revision
     member.apply(Op.COMPACT, rpc_pb2.CompactionRequest(revision=deleted, physical=True))
     member.restart()
-    assert member.ask(Op.RANGE, rpc_pb2.RangeRequest(key=b"k")).header.revision == deleted
+    assert member.range(b"k").header.revision == deleted
     assert member.put(b"k", b"v").header.revision == deleted + 1
 
 
@@ -22,10 +22,10 @@ def test_the_revision_stays_after_an_interrupted_compaction(member: Member) -> N
     for number in range(50):
         member.put(b"k%d" % (number % 5), b"v")
         last = member.delete(b"k%d" % (number % 5)).header.revision
-    member.apply(Op.COMPACT, rpc_pb2.CompactionRequest(revision=last))
+    member.compact(last)
     member.compaction.advance()
     member.restart()
-    assert member.ask(Op.RANGE, rpc_pb2.RangeRequest(key=b"k")).header.revision == last
+    assert member.range(b"k").header.revision == last
     member.finish_compaction()
     member.restart()
     assert member.put(b"k", b"v").header.revision == last + 1
@@ -35,11 +35,11 @@ def test_a_transaction_that_reads_a_compacted_revision_changes_nothing(member: M
     """etcd #18667: if the compaction was late, etcd applied half of the transaction."""
     member.put(b"k", b"v")
     last = member.put(b"k", b"v").header.revision
-    member.apply(Op.COMPACT, rpc_pb2.CompactionRequest(revision=last))
+    member.compact(last)
     write = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"half", value=b"done"))
     past = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"k", revision=last - 1))
     fails(errors.COMPACTED, member.apply, Op.TXN, rpc_pb2.TxnRequest(success=[write, past]))
-    answer = member.ask(Op.RANGE, rpc_pb2.RangeRequest(key=b"half"))
+    answer = member.range(b"half")
     assert (answer.header.revision, answer.count) == (last, 0)
 
 
@@ -50,7 +50,7 @@ def test_members_agree_on_such_a_transaction_despite_unequal_compactions(member:
     for one in (member, other):
         for _ in range(50):
             last = one.put(b"k", b"v").header.revision
-        one.apply(Op.COMPACT, rpc_pb2.CompactionRequest(revision=last))
+        one.compact(last)
     member.finish_compaction()
     write = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"half", value=b"done"))
     for revision, refusal in ((last - 1, errors.COMPACTED), (last + 1, errors.FUTURE_REV), (last, None)):

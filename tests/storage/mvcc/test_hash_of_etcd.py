@@ -53,17 +53,12 @@ class Etcd:
                 deadlines.check(deadline, "etcd did not start")
                 time.sleep(0.05)
 
-    def call(self, method: str, request: Message) -> None:
-        call = self._channel.unary_unary(method, request_serializer=lambda message: message.SerializeToString())
-        call(request, timeout=5)
+    def call(self, method: str, request: Message) -> bytes:
+        return self._channel.unary_unary(method)(request.SerializeToString(), timeout=5)
 
     def hash(self, revision: int = 0) -> rpc_pb2.HashKVResponse:
-        call = self._channel.unary_unary(
-            "/etcdserverpb.Maintenance/HashKV",
-            request_serializer=lambda message: message.SerializeToString(),
-            response_deserializer=rpc_pb2.HashKVResponse.FromString,
-        )
-        return call(rpc_pb2.HashKVRequest(revision=revision), timeout=5)
+        request = rpc_pb2.HashKVRequest(revision=revision)
+        return rpc_pb2.HashKVResponse.FromString(self.call("/etcdserverpb.Maintenance/HashKV", request))
 
     def close(self) -> None:
         self._channel.close()
@@ -78,10 +73,9 @@ def etcd() -> Iterator[Etcd]:
         yield made
 
 
-def test_the_hash_of_a_history_is_the_one_etcd_computes(etcd: Etcd, tmp_path: Path) -> None:
+def test_the_hash_of_a_history_is_the_one_etcd_computes(member: Member, etcd: Etcd) -> None:
     seed = seeds.drawn()
     dice = random.Random(seed)
-    member = Member(tmp_path / "db")
     ops = {Op.PUT: "Put", Op.DELETE_RANGE: "DeleteRange", Op.TXN: "Txn"}
     for _ in range(200):
         key = b"k%d" % dice.randrange(20)
@@ -112,4 +106,3 @@ def test_the_hash_of_a_history_is_the_one_etcd_computes(etcd: Etcd, tmp_path: Pa
         theirs = etcd.hash(at)
         ours = member.ask(Op.HASH_KV, rpc_pb2.HashKVRequest(revision=at))
         assert (theirs.hash, theirs.compact_revision) == (ours.hash, ours.compact_revision)
-    member.close()

@@ -10,7 +10,6 @@ from quorate.proto import rpc_pb2
 from quorate.storage.mvcc import ranges
 from quorate.storage.reads import scans
 from quorate.storage.reads.scans import DeferredAnswer, KeyScan
-from quorate.wire.messages import Op
 from tests.storage.member import Member
 
 LEASE = 7
@@ -23,7 +22,7 @@ def member(member: Member, request: pytest.FixtureRequest, monkeypatch: pytest.M
     monkeypatch.setattr(ranges, "INLINE_KEYS_MAX", request.param)
     monkeypatch.setattr(scans, "SLICE_KEYS", 7)
     dice = random.Random(seeds.fixed(3))
-    member.apply(Op.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=LEASE, TTL=600))
+    member.grant(LEASE, 600)
     for number in range(60):
         key = b"k%03d" % number + b"x" * dice.choice([0, 0, 130])
         for _ in range(dice.choice([1, 1, 2, 300])):
@@ -45,25 +44,19 @@ def test_a_key_list_is_complete_and_has_no_values(member: Member) -> None:
         for _ in range(2):
             assert expected(member) == member.range(b"\0", b"\0", keys_only=True)
         assert expected(member, limit=11) == member.range(b"\0", b"\0", keys_only=True, limit=11)
-        member.state.commit()
-        member.restart()
+        member.commit_and_restart()
 
 
 def test_a_single_key_and_an_empty_range_have_their_answers(member: Member) -> None:
     (first, *_) = member.range(b"\0", b"\0").kvs
     found = member.range(first.key, keys_only=True)
-    assert (1, first.key, first.version, b"") == (
-        found.count,
-        found.kvs[0].key,
-        found.kvs[0].version,
-        found.kvs[0].value,
-    )
+    assert 1 == found.count
+    assert (first.key, first.version, b"") == (found.kvs[0].key, found.kvs[0].version, found.kvs[0].value)
     assert not member.range(b"z", b"zz", keys_only=True).count
 
 
 def test_a_second_key_list_reads_no_rows(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
-    member.state.commit()
-    member.restart()
+    member.commit_and_restart()
     scan = named(member)
     assert scan.needs_reader
     scan.read()

@@ -16,10 +16,10 @@ from quorate.storage.db import schema
 from quorate.storage.machine.apply import EXPIRE
 from quorate.storage.mvcc.moments import Moment
 from quorate.wire.identity import Caller
-from quorate.wire.messages import MAIN_SHIFT, STORAGE_WORKER, Op, pack_command, split_stamp, stamp
+from quorate.wire.messages import MAIN_SHIFT, STORAGE_WORKER, Op, split_stamp, stamp
 from tests.storage.backup.files import written
 from tests.storage.explore.requests import ask, grant
-from tests.storage.member import Member
+from tests.storage.member import Member, command
 from tests.storage.v2.members import member_of
 
 NOON = 1_700_000_000
@@ -36,9 +36,7 @@ def change(
     member: Member, unix_s: int, op: Op = Op.PUT, request: Any = PUT, identity: bytes = b"", worker: int = 0
 ) -> int:
     """Apply a command whose chunk has a stamp, unless `unix_s` is 0. Returns the revision."""
-    body = request if isinstance(request, bytes) else request.SerializeToString()
-    command = pack_command(op, body, identity)
-    member.apply_all([stamp(unix_s) + command if unix_s else command], worker)
+    member.apply_all([(stamp(unix_s) if unix_s else b"") + command(op, request, identity)], worker)
     return member.state.store.revision
 
 
@@ -49,9 +47,9 @@ def rows(member: Member) -> list[tuple[Any, ...]]:
 
 
 def test_a_stamp_is_no_command_of_its_own() -> None:
-    command = pack_command(Op.PUT, b"body")
-    assert split_stamp(stamp(NOON + 0.9) + command) == (NOON, command)
-    assert split_stamp(command) == (0, command)
+    put = command(Op.PUT, b"body")
+    assert split_stamp(stamp(NOON + 0.9) + put) == (NOON, put)
+    assert split_stamp(put) == (0, put)
     assert split_stamp(stamp(NOON)[:-1]) == (0, stamp(NOON)[:-1])
 
 
@@ -151,20 +149,15 @@ def test_a_restored_cluster_can_record_its_first_change(member: Member, tmp_path
     restored.close()
 
 
-def allow_everything() -> tuple[int, bytes]:
-    """The command that lets alice write all keys."""
-    everything = auth_pb2.Permission(permType=auth_pb2.Permission.READWRITE, key=b"\0", range_end=b"\0")
-    request = rpc_pb2.AuthRoleGrantPermissionRequest(name="reader", perm=everything)
-    return Op.ROLE_GRANT_PERMISSION, request.SerializeToString()
-
-
 @pytest.mark.parametrize("seed", range(4))
 def test_every_change_keeps_its_moment_until_compaction_deletes_it(seed: int, member: Member) -> None:
     dice = random.Random(seed)
     users = ("",)
     if seed % 2:
         grant(member, "alice", b"a", b"b")
-        member.apply_all([pack_command(*allow_everything(), Caller("root", member.state.auth.revision).pack())])
+        everything = auth_pb2.Permission(permType=auth_pb2.Permission.READWRITE, key=b"\0", range_end=b"\0")
+        for_alice = rpc_pb2.AuthRoleGrantPermissionRequest(name="reader", perm=everything)
+        member.apply(Op.ROLE_GRANT_PERMISSION, for_alice, Caller("root", member.state.auth.revision).pack())
         users = ("root", "alice")
     twin: dict[int, tuple[int, bytes, int]] = {}
     unix_s = NOON

@@ -42,8 +42,7 @@ def test_a_page_shows_its_revision_whatever_changes_between_its_slices(
     if is_old:
         member.delete(KEYS[70])
     if not is_in_memory:
-        member.state.commit()
-        member.restart()
+        member.commit_and_restart()
     request = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", limit=limit, revision=revision if is_old else 0)
     deferred = member.reads.range(request.SerializeToString())
     assert isinstance(deferred, DeferredAnswer)

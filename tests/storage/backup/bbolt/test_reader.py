@@ -27,11 +27,7 @@ def revision_key(main: int, tombstone: bool = False) -> bytes:
 def test_every_record_is_read_in_revision_order(snapshot: Path) -> None:
     with BboltFile(snapshot) as database:
         records = list(database.items(b"key"))
-    expected = [revision_key(main) for main in range(2, 32)] + [
-        revision_key(32, True),
-        revision_key(33),
-        revision_key(34),
-    ]
+    expected = [*map(revision_key, range(2, 32)), revision_key(32, True), revision_key(33), revision_key(34)]
     assert expected == [key for key, _ in records]
     pairs = [kv_pb2.KeyValue.FromString(value) for _, value in records]
     assert [(b"key%d" % n, b"value-%d" % n) for n in range(1, 31)] == [(kv.key, kv.value) for kv in pairs[:30]]
