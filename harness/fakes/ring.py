@@ -99,32 +99,20 @@ class FakeRing:
     def say_role(self, role: RoleReport) -> None:
         """Announce a change of role to the workers."""
         self.role = role
-        assert self._consensus is not None
-        for channel in self._consensus.channels.values():
-            channel.send(Kind.ROLE, role.pack())
-        self._consensus.flush()
+        _send_to_workers(self._consensus, Kind.ROLE, role.pack())
 
     def say_auth(self, enabled: bool, revision: int) -> None:
         """Announce a change of users or roles to the workers."""
         self.auth = AuthState(enabled, revision)
-        assert self._storage is not None
-        for channel in self._storage.channels.values():
-            channel.send(Kind.AUTH, self.auth.pack())
-        self._storage.flush()
+        _send_to_workers(self._storage, Kind.AUTH, self.auth.pack())
 
     def say_direct_reads(self, are_permitted: bool) -> None:
         """Announce to the workers whether linearizable reads may skip consensus."""
-        assert self._storage is not None
-        for channel in self._storage.channels.values():
-            channel.send(Kind.DIRECT, b"\1" if are_permitted else b"\0")
-        self._storage.flush()
+        _send_to_workers(self._storage, Kind.DIRECT, b"\1" if are_permitted else b"\0")
 
     def ask_wanted(self, chunk: bytes) -> None:
         """Ask the workers which commands of a chunk are still awaited."""
-        assert self._consensus is not None
-        for channel in self._consensus.channels.values():
-            channel.send(Kind.WANTED, chunk[: messages.CHUNK.size])
-        self._consensus.flush()
+        _send_to_workers(self._consensus, Kind.WANTED, chunk[: messages.CHUNK.size])
 
     def commit(self, chunk: bytes) -> None:
         """Pass a chunk of writes to storage."""
@@ -318,6 +306,13 @@ class FakeRing:
     def _flush_storage(self) -> None:
         if self._storage is not None and not self._storage.flush():
             asyncio.get_running_loop().call_later(0.001, self._flush_storage)
+
+
+def _send_to_workers(part: Endpoint | None, kind: Kind, body: bytes) -> None:
+    assert part is not None, "it runs"
+    for channel in part.channels.values():
+        channel.send(kind, body)
+    part.flush()
 
 
 def _send(target: str, stream: bytes) -> None:

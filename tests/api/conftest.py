@@ -50,3 +50,8 @@ class Pages:
 @pytest.fixture
 def pages() -> Pages:
     return Pages()
+
+
+@pytest.fixture
+def calls() -> FakeCalls:
+    return FakeCalls()

@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import httpx
 
-from quorate.api.http.asgi import App, Message
+from quorate.api.http.asgi import App, Message, Scope
 
 T = TypeVar("T")
 BASE_URL = "http://localhost:2379"
@@ -27,23 +27,19 @@ def post(app: App, path: str, **options: Any) -> httpx.Response:
     return request(app, "POST", path, **options)
 
 
-class Exchange:
-    """One POST whose body is sent, and whose answer is read, piece by piece."""
+class Conversation:
+    """A running application, whose messages the test sends and reads one by one."""
 
-    def __init__(self, app: App, path: str, headers: tuple[tuple[bytes, bytes], ...] = ()) -> None:
+    def __init__(self, app: App, scope: Scope) -> None:
         self._to_app: asyncio.Queue[Message] = asyncio.Queue()
         self._from_app: asyncio.Queue[Message] = asyncio.Queue()
         self.reading = asyncio.Event()
         self.reading.set()
-        scope = {"type": "http", "method": "POST", "path": path, "scheme": "http", "headers": list(headers)}
         self._task = asyncio.ensure_future(app(scope, self._to_app.get, self._take))
 
     async def _take(self, message: Message) -> None:
         await self.reading.wait()
         await self._from_app.put(message)
-
-    def send(self, body: bytes, more: bool = True) -> None:
-        self._to_app.put_nowait({"type": "http.request", "body": body, "more_body": more})
 
     def disconnect(self) -> None:
         self._to_app.put_nowait({"type": "http.disconnect"})
@@ -57,6 +53,17 @@ class Exchange:
 
     async def end(self) -> None:
         await within(self._task)
+
+
+class Exchange(Conversation):
+    """One POST whose body is sent, and whose answer is read, piece by piece."""
+
+    def __init__(self, app: App, path: str, headers: tuple[tuple[bytes, bytes], ...] = ()) -> None:
+        scope = {"type": "http", "method": "POST", "path": path, "scheme": "http", "headers": list(headers)}
+        super().__init__(app, scope)
+
+    def send(self, body: bytes, more: bool = True) -> None:
+        self._to_app.put_nowait({"type": "http.request", "body": body, "more_body": more})
 
 
 async def within(what: Awaitable[T]) -> T:

@@ -14,13 +14,13 @@ from harness.deadlines import until
 from harness.fakes.http2_peer import RawClient
 from harness.fakes.ring import LEADER
 from quorate.api.calls import ring
-from quorate.api.calls.dispatch import CallLimits
 from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.port.grpc import HOLD_BYTES
 from quorate.api.port.listener import open_sockets
 from quorate.proto import frames, health_pb2, rpc_pb2
 from quorate.wire import errors
 from quorate.wire.messages import Kind, Op
+from quorate.wire.versions import ETCD_VERSION
 from tests.api.worker import Worker, failure, get, put, run, unary, worker
 
 KV = "/etcdserverpb.KV"
@@ -105,29 +105,16 @@ async def test_client_deadline_ends_the_call_at_the_server_too() -> None:
     async with worker() as w, w.channel() as channel:
         w.fake.is_silent = True
         assert (await failure(put(channel, b"a", b"", timeout=0.2)))[0] == 4
-        done: list[tuple[int, str, bytes]] = []
-        request = rpc_pb2.PutRequest(key=b"a").SerializeToString()
-        w.calls.unary(f"{KV}/Put", request, {}, lambda *answer: done.append(answer), 0.05)
-        await until(lambda: bool(done))
-        assert done == [(errors.CONTEXT_DEADLINE_EXCEEDED, b"")]
+        assert await answer_to_put(w, deadline_s=0.05) == [(errors.CONTEXT_DEADLINE_EXCEEDED, b"")]
 
 
-Answer = tuple[int, str, bytes]
-
-
-def put_directly(w: Worker, value: bytes = b"") -> list[Answer]:
-    """Start a put. Its answer is appended to the list."""
-    answers: list[Answer] = []
+async def answer_to_put(w: Worker, value: bytes = b"", deadline_s: float | None = None) -> list[tuple[Any, bytes]]:
+    """Put without a client. Returns the errors and bodies with which the call was answered."""
+    answers: list[tuple[Any, bytes]] = []
     request = rpc_pb2.PutRequest(key=b"a", value=value).SerializeToString()
-    w.calls.unary(f"{KV}/Put", request, {}, lambda *answer: answers.append(answer))
+    w.calls.unary(f"{KV}/Put", request, {}, lambda *answer: answers.append(answer), deadline_s)
+    await until(lambda: answers)
     return answers
-
-
-async def put_alone(w: Worker, value: bytes) -> errors.EtcdError | None:
-    """Send a put and return its error."""
-    answers = put_directly(w, value)
-    await until(lambda: bool(answers))
-    return answers[0][0]
 
 
 async def test_long_waiting_requests_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
@@ -147,19 +134,15 @@ async def test_request_without_an_answer_times_out_as_etcds() -> None:
     async with worker(election_timeout_s=0.05, request_timeout_s=0.1) as w:
         w.ring.leader_seen_at = 0.0
         w.fake.is_silent = True
-        answers = put_directly(w)
-        await until(lambda: bool(answers))
-        assert answers == [(errors.TIMEOUT, b"")]
+        assert await answer_to_put(w) == [(errors.TIMEOUT, b"")]
         assert w.ring.waiting == 0
 
 
 async def test_a_timeout_after_an_election_names_the_election() -> None:
     async with worker(election_timeout_s=0.5, request_timeout_s=0.0) as w:
         w.fake.is_silent = True
-        answers = put_directly(w)
-        w.fake.say_role(replace(LEADER, term=3))
-        await until(lambda: bool(answers))
-        assert answers == [(errors.TIMEOUT_DUE_TO_LEADER_FAIL, b"")]
+        asyncio.get_running_loop().call_soon(w.fake.say_role, replace(LEADER, term=3))  # after the put has begun
+        assert await answer_to_put(w) == [(errors.TIMEOUT_DUE_TO_LEADER_FAIL, b"")]
 
 
 async def test_cancelled_call_does_not_disturb_its_neighbours() -> None:
@@ -204,8 +187,7 @@ async def test_reads_survive_a_restart_of_consensus() -> None:
 async def test_writes_during_a_restart_of_consensus_are_ordered_afterwards() -> None:
     async with worker() as w, w.channel() as channel:
         assert (await put(channel, b"a", b"")).header.revision == 2
-        w.fake.stop_consensus()
-        await until(w.ring.consensus.gone)
+        await w.stop_consensus()
         write = asyncio.ensure_future(put(channel, b"a", b""))
         await until(lambda: w.ring.waiting == 1)
         w.fake.start_consensus()
@@ -215,13 +197,12 @@ async def test_writes_during_a_restart_of_consensus_are_ordered_afterwards() -> 
 async def test_calls_that_timed_out_during_a_restart_free_their_place(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ring, "UNSENT_BYTES_MAX", 1000)
     async with worker(election_timeout_s=0.05, request_timeout_s=0.2) as w:
-        w.fake.stop_consensus()
-        await until(w.ring.consensus.gone)
+        await w.stop_consensus()
         for _ in range(3):
-            assert errors.TIMEOUT == await put_alone(w, bytes(2000))
+            assert await answer_to_put(w, bytes(2000)) == [(errors.TIMEOUT, b"")]
         w.fake.start_consensus()
         await until(lambda: w.ring.consensus.opened and not w.ring.consensus.gone())
-        assert await put_alone(w, bytes(2000)) is None
+        assert [error for error, _ in await answer_to_put(w, bytes(2000))] == [None]
 
 
 async def test_calls_wait_for_a_restarting_process() -> None:
@@ -235,8 +216,7 @@ async def test_calls_wait_for_a_restarting_process() -> None:
 
 async def test_call_that_wants_a_leader_is_refused_without_one() -> None:
     async with worker() as w, w.channel() as channel:
-        w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
-        await until(lambda: not w.ring.has_leader)
+        await w.say_role(leader_id=0, is_leader=False)
         wants = (("hasleader", "true"),)
         assert await failure(get(channel, b"a", metadata=wants)) == (14, "etcdserver: no leader")
         assert (await get(channel, b"a", serializable=True)).count == 0
@@ -257,8 +237,7 @@ async def test_stream_that_wants_a_leader_ends_when_there_is_none_for_long() -> 
 
 async def test_learner_answers_serializable_reads_and_status_only() -> None:
     async with worker() as w, w.channel() as channel:
-        w.fake.say_role(replace(LEADER, is_learner=True))
-        await until(lambda: w.ring.is_learner)
+        await w.say_role(is_learner=True)
         refused = (9, "etcdserver: rpc not supported for learner")
         assert await failure(get(channel, b"a")) == refused
         assert await failure(put(channel, b"a", b"")) == refused
@@ -272,12 +251,11 @@ async def test_status_is_composed_of_both_shares() -> None:
     async with worker() as w, w.channel() as channel:
         body = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
         status = rpc_pb2.StatusResponse.FromString(body)
-        assert (status.version, status.dbSize, status.raftIndex) == ("3.6.14", 4096, 9)
+        assert (status.version, status.dbSize, status.raftIndex) == (ETCD_VERSION, 4096, 9)
         assert status.leader == LEADER.leader_id
         assert list(status.errors) == []
         assert status.HasField("downgradeInfo")  # Go clients read its fields
-        w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
-        await until(lambda: not w.ring.has_leader)
+        await w.say_role(leader_id=0, is_leader=False)
         body = await unary(channel, "/etcdserverpb.Maintenance/Status", b"")
         assert list(rpc_pb2.StatusResponse.FromString(body).errors) == ["etcdserver: no leader"]
 
@@ -327,13 +305,13 @@ async def test_port_in_use_is_an_os_error() -> None:
 async def test_a_client_that_never_reads_delays_no_other_and_uses_little_memory() -> None:
     large, asked = 4_000_000, 12
     limits = ConnectionLimits(message_bytes_max=large + 1_000)
-    bounds = CallLimits(request_bytes_max=large + 100)
     async with (
-        worker(limits=limits, call_limits=bounds) as w,
+        worker(limits=limits, max_request_bytes=large + 100) as w,
         w.channel(max_receive_message_length=-1, max_send_message_length=-1) as channel,
     ):
         await put(channel, b"large", b"v" * large)
-        client, slow = RawClient(), await stranger(w)
+        client = RawClient()
+        _, slow = await asyncio.open_connection(*w.host_and_port, limit=1)  # it never reads
         slow.write(frames.PREFACE + frames.settings({}) + reads(client, b"large", range(asked)))
         await until(lambda: len(w.fake.seen) == 1 + asked and not w.ring.waiting)
         connection = next(c for c in w.listener.grpc.connections if c.queued_bytes)
@@ -348,12 +326,6 @@ async def test_a_client_that_never_reads_delays_no_other_and_uses_little_memory(
         assert connection.held_bytes < kept + large
         slow.close()
         await until(lambda: connection not in w.listener.grpc.connections)
-
-
-async def stranger(w: Worker) -> asyncio.StreamWriter:
-    """Open a connection that never reads."""
-    _, writer = await asyncio.open_connection(*w.host_and_port, limit=1)
-    return writer
 
 
 def reads(client: RawClient, key: bytes, numbers: range) -> bytes:
@@ -376,12 +348,16 @@ async def test_shutdown_finishes_calls_in_progress_and_rejects_new_ones() -> Non
         assert (await failure(put(channel, b"b", b"", timeout=1.0)))[0] in (4, 14)
 
 
+async def watching(channel: grpc.aio.Channel) -> grpc.aio.StreamStreamCall:
+    call = channel.stream_stream("/etcdserverpb.Watch/Watch")()
+    await call.write(rpc_pb2.WatchRequest(create_request={"key": b"k", "start_revision": 2}).SerializeToString())
+    assert rpc_pb2.WatchResponse.FromString(await call.read()).created
+    return call
+
+
 async def test_shutdown_ends_streams_that_would_not_end_by_themselves() -> None:
     async with worker() as w, w.channel() as channel:
-        watch = channel.stream_stream("/etcdserverpb.Watch/Watch")()
-        create = rpc_pb2.WatchCreateRequest(key=b"k", start_revision=2)
-        await watch.write(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
-        assert rpc_pb2.WatchResponse.FromString(await watch.read()).created
+        watch = await watching(channel)
         health = channel.unary_stream("/grpc.health.v1.Health/Watch")(b"")
         await health.read()
         w.fake.holds = True
@@ -389,10 +365,8 @@ async def test_shutdown_ends_streams_that_would_not_end_by_themselves() -> None:
         await until(lambda: w.fake.held == 1)
         closing = asyncio.ensure_future(w.listener.close(3600.0))
         for stream in (watch, health):
-            assert (await stream.code(), await stream.details()) == (
-                grpc.StatusCode.UNAVAILABLE,
-                "etcdserver: server stopped",
-            )
+            assert await stream.code() == grpc.StatusCode.UNAVAILABLE
+            assert await stream.details() == "etcdserver: server stopped"
         assert not closing.done()
         w.fake.release()
         assert (await last).header.revision == 2
@@ -419,11 +393,7 @@ def test_ended_calls_are_freed_without_the_garbage_collector() -> None:
     async def come_and_go(w: Worker) -> None:
         async with w.channel(use_local_subchannel_pool=1) as channel:
             await put(channel, b"k", b"v")
-            call = channel.stream_stream("/etcdserverpb.Watch/Watch")()
-            create = rpc_pb2.WatchCreateRequest(key=b"k", start_revision=2)
-            await call.write(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
-            assert rpc_pb2.WatchResponse.FromString(await call.read()).created
-            call.cancel()
+            (await watching(channel)).cancel()
 
     async def scenario() -> None:
         async with worker() as w:

@@ -4,9 +4,8 @@ import asyncio
 import contextlib
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from random import Random
 from typing import Any, TypeVar
 
 import grpc
@@ -15,28 +14,16 @@ import uvloop
 from google.protobuf.message import Message
 
 from harness.deadlines import until
-from harness.fakes.ring import FakeRing
+from harness.fakes.ring import LEADER, FakeRing
 from quorate.api import assembly
-from quorate.api.calls.dispatch import CallLimits, NodeCalls
-from quorate.api.calls.identities import Callers
+from quorate.api.calls.dispatch import NodeCalls
 from quorate.api.calls.ring import Ring
-from quorate.api.concurrency.election import ElectionService
-from quorate.api.concurrency.lock import LockService
-from quorate.api.concurrency.recipes import Recipes
-from quorate.api.credentials.passwords import Passwords
 from quorate.api.http.asgi import App, Receive, Scope, Send, respond
 from quorate.api.http2.limits import ConnectionLimits
 from quorate.api.port.grpc import GrpcServer
 from quorate.api.port.listener import HttpServer, Kind, Listener, ListenSocket, open_sockets
 from quorate.api.port.tls import TlsPort
-from quorate.api.v3rpc import kv
-from quorate.api.v3rpc.auth import AuthService
-from quorate.api.v3rpc.cluster import ClusterService
-from quorate.api.v3rpc.health import Health
-from quorate.api.v3rpc.lease import LeaseIds, LeaseService
-from quorate.api.v3rpc.maintenance import MaintenanceService
-from quorate.api.v3rpc.quota import Quota
-from quorate.api.v3rpc.watch import WatchService
+from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2
 from quorate.wire.messages import Part
 from quorate.wire.sockets import Address, Endpoint
@@ -69,12 +56,21 @@ class Worker:
     def channel(self, **options: int) -> grpc.aio.Channel:
         return grpc.aio.insecure_channel(self.address, options=[(f"grpc.{k}", v) for k, v in options.items()])
 
+    async def say_role(self, **changes: Any) -> None:
+        """Announce a role that differs so from a leader's, and wait until the worker has it."""
+        role = replace(LEADER, **changes)
+        self.fake.say_role(role)
+        await until(lambda: self.ring.role == role)
+
+    async def stop_consensus(self) -> None:
+        self.fake.stop_consensus()
+        await until(self.ring.consensus.gone)
+
 
 @contextlib.asynccontextmanager
 async def worker(
     *,
     limits: ConnectionLimits | None = None,
-    call_limits: CallLimits | None = None,
     election_timeout_s: float = 1.0,
     request_timeout_s: float = 5.0,
     slow_s: float = float("inf"),
@@ -82,31 +78,15 @@ async def worker(
     tls: TlsPort | None = None,
     app: App = hello_app,
     kind: Kind = "both",
+    **settings: Any,
 ) -> AsyncIterator[Worker]:
+    """A worker with the calls of a node that has these `settings`."""
     with tempfile.TemporaryDirectory(prefix="q") as directory:
         run_directory = Path(directory)
         fake = FakeRing(run_directory)
         ring = Ring(Endpoint(run_directory, Address(Part.API)), election_timeout_s, request_timeout_s, slow_s)
-        bounds = call_limits or CallLimits()
-        callers = Callers(ring)
-        health = Health(ring)
-        maintenance = MaintenanceService(ring, "3.6.14", callers)
-        lease = LeaseService(ring, LeaseIds(0, 0), Quota(ring), callers)
-        watches = assembly.make_watches(ring)
-        recipes = Recipes(ring, watches, lease, callers)
-        watch = WatchService(ring, watches, bounds, 600.0, Random(1), callers)
-        election = ElectionService(recipes)
-        routes = {
-            **kv.KvService(ring, bounds, Quota(ring), callers).routes(),
-            **ClusterService(ring).routes(),
-            **maintenance.routes(),
-            **health.routes(),
-            **AuthService(ring, Passwords(4)).routes(),
-            **LockService(recipes).routes(),
-            **election.routes(),
-        }
-        streams = {**health.streams(), **maintenance.streams(), **election.streams(), **watch.streams()}
-        calls = NodeCalls(ring, routes, streams, callers)
+        config = Config(data_dir=directory, run_dir=directory, bcrypt_cost=4, **settings)
+        calls = assembly.make_calls(config, ring, assembly.make_watches(ring))
         server = GrpcServer(calls, limits or ConnectionLimits())
         listener = Listener(server, HttpServer(app))
         clock = asyncio.ensure_future(listener.run_clock())
@@ -122,10 +102,7 @@ async def worker(
 
 
 def run(scenario: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    async def bounded() -> T:
-        return await asyncio.wait_for(scenario(), 2 * TIMEOUT_S)
-
-    return uvloop.run(bounded())
+    return uvloop.run(asyncio.wait_for(scenario(), 2 * TIMEOUT_S))
 
 
 def unary(channel: grpc.aio.Channel, method: str, request: Message | bytes, **options: Any) -> Awaitable[bytes]:

@@ -2,24 +2,19 @@
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from harness.deadlines import until
-from harness.fakes.ring import LEADER, FakeRing
-from quorate.api import assembly
+from harness.fakes.ring import FakeRing
 from quorate.api.calls.protocols import NO_METADATA
 from quorate.api.calls.ring import Ring
-from quorate.node.settings.config import Config
 from quorate.proto import rpc_pb2 as rpc
 from quorate.proto import v3election_pb2 as election
 from quorate.proto import v3lock_pb2 as lock
 from quorate.wire import messages
 from quorate.wire.errors import Code, EtcdError
-from quorate.wire.messages import Op, Part
-from quorate.wire.sockets import Address, Endpoint
+from quorate.wire.messages import Op
 from tests.api.worker import worker
 
 PUT = rpc.PutRequest(key=b"k", value=b"v")
@@ -63,16 +58,12 @@ async def still_wanted(fake: FakeRing, chunk: bytes) -> bytes:
     return fake.wanted[0]
 
 
-async def test_every_method_that_writes_can_be_given_up(tmp_path_factory: pytest.TempPathFactory) -> None:
-    directory = Path(tmp_path_factory.mktemp("r"))
-    fake = FakeRing(directory)
-    fake.is_silent = True
-    ring = Ring(Endpoint(directory, Address(Part.API)), 1.0, 60.0)
-    calls = assembly.make_calls(Config(bcrypt_cost=4), ring, assembly.make_watches(ring))
-    methods = {method.rpartition(".")[2]: method for method in calls.routes}
-    try:
+async def test_every_method_that_writes_can_be_given_up() -> None:
+    async with worker(request_timeout_s=60.0) as w:
+        fake, ring, calls = w.fake, w.ring, w.calls
+        fake.is_silent = True
+        methods = {method.rpartition(".")[2]: method for method in calls.routes}
         assert set(methods) == set(WRITES) | WITHOUT_A_VALUE_TO_LOSE, "say whether the new method writes"
-        await until(lambda: ring.is_ready and fake.is_connected)
         for name, request in WRITES.items():
             fake.proposed.clear()
             cancel = calls.unary(methods[name], request, NO_METADATA, lambda *_: None)
@@ -84,9 +75,6 @@ async def test_every_method_that_writes_can_be_given_up(tmp_path_factory: pytest
             await asyncio.sleep(0)  # a task learns of its cancellation in the next turn
             assert len(await still_wanted(fake, chunk)) == messages.CHUNK.size, name
         assert ring.waiting == 0
-    finally:
-        ring.close()
-        fake.close()
 
 
 def add_puts(ring: Ring, fates: tuple[str, ...], outcomes: dict[bytes, int]) -> Callable[[], None]:
@@ -118,8 +106,7 @@ async def test_only_the_awaited_writes_of_a_chunk_go_on(fates: tuple[str, ...], 
         outcomes: dict[bytes, int] = {}
         w.fake.is_silent = True
         if waits_for == "consensus":
-            w.fake.stop_consensus()
-            await until(w.ring.consensus.gone)
+            await w.stop_consensus()
         began = w.ring.now()
         give_up = add_puts(w.ring, fates, outcomes)
         await until(lambda: waits_for == "consensus" or bool(w.fake.proposed))
@@ -144,8 +131,7 @@ async def test_a_write_behind_an_expired_one_is_answered_once_consensus_is_back(
     async with worker() as w:
         first: dict[bytes, int] = {}
         second: dict[bytes, int] = {}
-        w.fake.stop_consensus()
-        await until(w.ring.consensus.gone)
+        await w.stop_consensus()
         add_puts(w.ring, ("late",), first)
         await until(lambda: bool(first))
         add_puts(w.ring, ("waits",), second)
@@ -170,16 +156,14 @@ async def test_a_chunk_of_an_earlier_worker_is_not_wanted() -> None:
 @pytest.mark.parametrize("change", ["Add", "Remove", "Update", "Promote"])
 async def test_a_change_of_members_waits_for_a_leader_only_as_long_as_its_client(change, is_given_up):
     async with worker() as w:
-        w.fake.say_role(replace(LEADER, leader_id=0, is_leader=False))
-        await until(lambda: not w.ring.has_leader)
+        await w.say_role(leader_id=0, is_leader=False)
         cancel = w.calls.unary(f"/etcdserverpb.Cluster/Member{change}", b"", NO_METADATA, lambda *_: None)
         await until(lambda: bool(w.ring._cluster.full))
         began = w.ring.now()
         await until(lambda: w.ring.now() > began + messages.PROMPT_S)
         if is_given_up:
             cancel()
-        w.fake.say_role(LEADER)
-        await until(lambda: w.ring.has_leader)
+        await w.say_role()
         w.ring.call(messages.ClusterOp.VERSION, b"", lambda *_: None)
         await until(lambda: messages.ClusterOp.VERSION in w.fake.cluster_ops)
         assert len(w.fake.cluster_ops) == 2 - is_given_up

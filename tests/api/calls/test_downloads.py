@@ -71,6 +71,10 @@ class Transfer:
     def download(self) -> downloads.Download:
         return self.api.ring._downloads.running[self.place]
 
+    @property
+    def rest(self) -> bytes:
+        return b"".join(PARTS[self.sent_parts :])
+
     def send_part(self, marks: int = 0) -> None:
         marks |= DROPPABLE | FIRST_PART * (self.sent_parts == 0) | LAST_PART * (self.sent_parts == len(PARTS) - 1)
         self.api.fake.send_part(self.place, marks, PARTS[self.sent_parts])
@@ -98,10 +102,10 @@ class Transfer:
 
 
 @contextlib.asynccontextmanager
-async def transfer(user: str = "") -> AsyncIterator[Transfer]:
-    async with worker(
-        limits=ConnectionLimits(send_high_bytes=100_000, send_low_bytes=20_000), request_timeout_s=30
-    ) as api:
+async def stalled_transfer(user: str = "") -> AsyncIterator[Transfer]:
+    """A list that has begun, and waits for its client."""
+    limits = ConnectionLimits(send_high_bytes=100_000, send_low_bytes=20_000)
+    async with worker(limits=limits, request_timeout_s=30) as api:
         reader, writer = await asyncio.open_connection(*api.host_and_port)
         made = Transfer(api, writer)
         made.client.initiate_connection()
@@ -123,6 +127,7 @@ async def transfer(user: str = "") -> AsyncIterator[Transfer]:
         api.fake.send_to_worker(Kind.RESULT_SIZE, RESULT_BYTES.pack(*made.place, len(WHOLE)))
         await until(lambda: made.room)
         try:
+            await made.stall()
             yield made
         finally:
             listening.cancel()
@@ -136,8 +141,7 @@ def little_room(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("user", ["", "a user with a limit"])
 async def test_storage_gets_room_only_as_the_client_reads(user: str) -> None:
-    async with transfer(user) as one:
-        await one.stall()
+    async with stalled_transfer(user) as one:
         assert one.room <= 65_535 + 100_000 + ROOM_BYTES
         await one.read()
         await until(lambda: one.end is not None)
@@ -156,29 +160,20 @@ def stall_for_long(one: Transfer) -> None:
     one.download._moved_at -= downloads.STALL_S_MAX
 
 
-def send_too_much(one: Transfer) -> None:
-    one.api.fake.send_part(one.place, 0, WHOLE)
-
-
-def fill_without_ending(one: Transfer) -> None:
-    one.api.fake.send_part(one.place, 0, b"".join(PARTS[one.sent_parts :]))
-
-
 FAULTS = {
     "storage restarts": restart_storage,
     "a compaction": lambda one: one.api.fake.send_to_worker(Kind.DROP_RESULT, RESULT_PART.pack(*one.place, 0)),
     "a second answer begins": lambda one: one.send_part(FIRST_PART),
     "the answer ends early": lambda one: one.send_part(LAST_PART),
-    "the answer is too long": send_too_much,
-    "the answer does not end at its size": fill_without_ending,
+    "the answer is too long": lambda one: one.api.fake.send_part(one.place, 0, WHOLE),
+    "the answer does not end at its size": lambda one: one.api.fake.send_part(one.place, 0, one.rest),
     "the client stalls": stall_for_long,
 }
 
 
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_a_fault_within_the_answer_resets_the_stream(fault: str) -> None:
-    async with transfer() as one:
-        await one.stall()
+    async with stalled_transfer() as one:
         FAULTS[fault](one)
         await until(lambda: one.end is not None)
         assert (REFUSED_STREAM, message(WHOLE)[:65_535]) == (one.end, one.received)
@@ -188,8 +183,7 @@ async def test_a_fault_within_the_answer_resets_the_stream(fault: str) -> None:
 
 
 async def test_a_silent_storage_has_the_time_limit_of_a_request_and_a_slow_client_has_none() -> None:
-    async with transfer() as one:
-        await one.stall()
+    async with stalled_transfer() as one:
         stall_for_long(one)
         one.download._moved_at += 50
         one.return_window(1)
@@ -205,8 +199,7 @@ async def test_a_silent_storage_has_the_time_limit_of_a_request_and_a_slow_clien
 
 @pytest.mark.parametrize("how", ["cancels", "disconnects"])
 async def test_storage_drops_the_answer_of_a_client_that(how: str) -> None:
-    async with transfer() as one:
-        await one.stall()
+    async with stalled_transfer() as one:
         if how == "cancels":
             one.client.reset_stream(1)
             one.return_window(0)
@@ -217,8 +210,7 @@ async def test_storage_drops_the_answer_of_a_client_that(how: str) -> None:
 
 
 async def test_a_stalled_client_frees_its_share() -> None:
-    async with transfer() as one:
-        await one.stall()
+    async with stalled_transfer() as one:
         one.api.server.tick(one.api.ring.now())
         assert 0 == one.api.server.shares.units
 
@@ -246,8 +238,7 @@ async def test_a_client_behind_full_buffers_has_not_stalled_while_it_reads(is_re
     unread = itertools.count(1 << 22, -is_reading)
     monkeypatch.setattr(long_answers, "_unread_bytes", lambda _transport: next(unread))
 
-    async with transfer() as one:
-        await one.stall()
+    async with stalled_transfer() as one:
         (connection,) = one.api.server.connections
         connection.pause_writing()
         connection.engine.streams.open[1].send_window = window

@@ -45,40 +45,27 @@ def told(caplog: pytest.LogCaptureFixture) -> list[str]:
 LOCK = v3lock_pb2.LockRequest(name=b"n", lease=7)
 LEADER = v3election_pb2.LeaderRequest(name=b"n")
 ALICE = rpc_pb2.AuthUserAddRequest(name="alice", password="secret")
-PLACES: dict[str, tuple[object, str, Any, Callable[[grpc.aio.Channel], Awaitable[bytes]]]] = {
-    "a password's thread": (Passwords, "hash", breaks_later, lambda c: unary(c, "/etcdserverpb.Auth/UserAdd", ALICE)),
-    "a lock": (Waiter, "create", breaks_later, lambda c: unary(c, "/v3lockpb.Lock/Lock", LOCK)),
-    "an election": (RecipeKeys, "get", breaks_later, lambda c: unary(c, "/v3electionpb.Election/Leader", LEADER)),
-    "an observation": (
-        RecipeKeys,
-        "get",
-        breaks_later,
-        lambda c: streamed(c, "/v3electionpb.Election/Observe", LEADER),
-    ),
-    "a request": (
-        kv,
-        "check_put",
-        breaks,
-        lambda c: unary(c, "/etcdserverpb.KV/Put", rpc_pb2.PutRequest(key=b"k", prev_kv=True)),
-    ),
-    "a request of a stream": (
-        SnapshotCall,
-        "send",
-        breaks,
-        lambda c: streamed(c, "/etcdserverpb.Maintenance/Snapshot", rpc_pb2.SnapshotRequest()),
-    ),
+SNAPSHOT = rpc_pb2.SnapshotRequest()
+PUT = rpc_pb2.PutRequest(key=b"k", prev_kv=True)
+PLACES = {  # the broken attribute and its substitute, and the call that meets it
+    "a password's thread": (Passwords, "hash", breaks_later, unary, "/etcdserverpb.Auth/UserAdd", ALICE),
+    "a lock": (Waiter, "create", breaks_later, unary, "/v3lockpb.Lock/Lock", LOCK),
+    "an election": (RecipeKeys, "get", breaks_later, unary, "/v3electionpb.Election/Leader", LEADER),
+    "an observation": (RecipeKeys, "get", breaks_later, streamed, "/v3electionpb.Election/Observe", LEADER),
+    "a request": (kv, "check_put", breaks, unary, "/etcdserverpb.KV/Put", PUT),
+    "a request of a stream": (SnapshotCall, "send", breaks, streamed, "/etcdserverpb.Maintenance/Snapshot", SNAPSHOT),
 }
 
 
 @pytest.mark.parametrize("place", PLACES)
 async def test_a_bug_fails_one_call_and_is_logged(place, monkeypatch, caplog):
     caplog.set_level(logging.INFO)
-    target, name, substitute, call = PLACES[place]
+    target, name, substitute, call, method, request = PLACES[place]
     async with worker() as api, api.channel() as channel:
         await put(channel, b"before", b"v")
         with monkeypatch.context() as broken:
             broken.setattr(target, name, substitute)
-            assert await failure(call(channel)) == (FAULT.code, FAULT.text)
+            assert await failure(call(channel, method, request)) == (FAULT.code, FAULT.text)
         await put(channel, b"after", b"v")
         assert (await get(channel, b"before")).kvs
     (trace,) = told(caplog)
@@ -89,7 +76,7 @@ async def test_a_stream_that_cannot_be_opened_is_ended(caplog: pytest.LogCapture
     async with worker() as api, api.channel() as channel:
         method = "/grpc.health.v1.Health/Watch"
         api.calls.streams[method] = StreamRoute(breaks)
-        assert await failure(streamed(channel, method, rpc_pb2.SnapshotRequest())) == (FAULT.code, FAULT.text)
+        assert await failure(streamed(channel, method, SNAPSHOT)) == (FAULT.code, FAULT.text)
         await put(channel, b"after", b"v")
     assert len(told(caplog)) == 1
 

@@ -72,10 +72,8 @@ async def test_of_several_tokens_the_first_counts() -> None:
         await guarded(api)
         bad = ("token", "bad.1")
         await put(channel, b"k", b"v", metadata=(*GOOD, bad))
-        assert await failure(put(channel, b"k", b"v", metadata=(bad, *GOOD))) == (
-            16,
-            "etcdserver: invalid auth token",
-        )
+        refusal = await failure(put(channel, b"k", b"v", metadata=(bad, *GOOD)))
+        assert refusal == (16, "etcdserver: invalid auth token")
 
 
 async def test_a_change_of_users_clears_the_cache_of_identities() -> None:
@@ -191,20 +189,20 @@ async def test_a_jwt_is_verified_here_once_and_keeps_the_revision_of_its_login()
         assert (await identify(callers, Context({"token": "x"}))).code == errors.Code.UNAUTHENTICATED
 
 
-async def test_a_certificate_names_a_caller_without_a_token() -> None:
+@pytest.mark.parametrize(
+    ("metadata", "identity"),
+    [
+        pytest.param({}, Caller("carol", 5).pack(), id="it names a caller without a token"),
+        pytest.param({"token": "abc.7"}, Caller("alice", 5).pack(), id="a valid token wins over it"),
+        pytest.param({"grpcgateway-accept": "*/*"}, b"", id="that of a JSON gateway names no caller"),
+    ],
+)
+async def test_the_identity_of_a_caller_with_a_certificate(metadata: dict[str, str], identity: bytes) -> None:
     async with worker() as api:
         await guarded(api)
-        context = Context({}, common_name="carol")
+        context = Context(metadata, common_name="carol")
         assert await identify(api.calls.callers, context) is None
-        assert context.identity == Caller("carol", 5).pack()
-
-
-async def test_the_certificate_of_a_json_gateway_names_no_caller() -> None:
-    async with worker() as api:
-        await guarded(api)
-        context = Context({"grpcgateway-accept": "*/*"}, common_name="root")
-        assert await identify(api.calls.callers, context) is None
-        assert context.identity == b""
+        assert context.identity == identity
 
 
 @pytest.mark.parametrize("name", ["token", "authorization"])
@@ -217,11 +215,3 @@ async def test_a_certificate_does_not_replace_an_invalid_token(name: str, token:
         for _ in range(2):
             answer = await identify(callers, Context({name: token}, common_name="root"))
             assert answer == errors.INVALID_AUTH_TOKEN
-
-
-async def test_a_valid_token_wins_over_a_certificate() -> None:
-    async with worker() as api:
-        await guarded(api)
-        context = Context({"token": "abc.7"}, common_name="carol")
-        await identify(api.calls.callers, context)
-        assert context.identity == Caller("alice", 5).pack()

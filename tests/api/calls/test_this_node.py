@@ -1,11 +1,7 @@
 """The node as the pages see it: status, reads, versions and metrics arrive over the ring."""
 
-import asyncio
-from dataclasses import replace
-
 import pytest
 
-from harness.deadlines import until
 from harness.fakes.ring import LEADER
 from quorate.api.calls.identities import Callers
 from quorate.api.calls.this_node import OtherWorkers, ThisNode
@@ -55,9 +51,7 @@ async def test_the_cluster_version_is_consensus_and_may_be_undecided() -> None:
 
 async def test_metrics_come_from_the_processes_that_answer() -> None:
     async with worker() as api:
-        member = node(api)
-        asking = asyncio.ensure_future(member.statistics())
-        (text,) = await asking
+        (text,) = await node(api).statistics()
         assert "etcd_server_has_leader 1" in text
 
 
@@ -65,8 +59,7 @@ async def test_the_raft_state_is_the_last_announced_role() -> None:
     async with worker() as api:
         member = node(api)
         assert member.raft_state()["raftState"] == "StateLeader"
-        api.fake.say_role(replace(LEADER, is_leader=False, leader_id=7))
-        await until(lambda: not api.ring.role or not api.ring.role.is_leader)
+        await api.say_role(is_leader=False, leader_id=7)
         assert ("StateFollower", "7") == (member.raft_state()["raftState"], member.raft_state()["lead"])
 
 

@@ -9,13 +9,17 @@ from harness.fakes.calls import FakeCalls
 from quorate.api.http.asgi import Message, Receive, Scope, Send, respond_text
 from quorate.api.http.front import NAME_IGNORED, Front, MetricsFront
 from quorate.api.http.gateway.application import Gateway
-from tests.api.exchange import post, request
+from tests.api.exchange import Conversation, post, request
 
 SCOPE = {"type": "http", "method": "GET", "path": "/", "scheme": "http", "headers": []}
 
 
 async def pages(scope: Scope, receive: Receive, send: Send) -> None:
     await respond_text(send, 200, f"page {scope['path']}")
+
+
+async def gone() -> Message:
+    return {"type": "http.disconnect"}
 
 
 def front(**options: Any) -> Front:
@@ -70,26 +74,14 @@ def test_another_host_is_misdirected_on_plain_http_only() -> None:
     ("path", "status"),
     [("/a%zz", 400), ("/v3/kv/%", 400), ("/v2/keys/%2", 400), ("/a%41", 200), ("/a?b=%zz", 200), ("/v1/keys/50%", 200)],
 )
-def test_a_path_with_a_broken_escape_is_refused_except_below_v1(path: str, status: int) -> None:
-    seen = []
-
-    async def send(message: Message) -> None:
-        seen.append(message)
-
-    async def receive() -> Message:
-        return {"type": "http.request"}
-
+async def test_a_path_with_a_broken_escape_is_refused_except_below_v1(path: str, status: int) -> None:
     scope = {**SCOPE, "path": path.partition("?")[0], "raw_path": path.encode()}
-    asyncio.run(Front(None, pages)(scope, receive, send))
-    assert seen[0]["status"] == status
+    assert (await Conversation(Front(None, pages), scope).next())["status"] == status
 
 
 def test_a_client_that_left_before_its_answer_causes_no_error() -> None:
     async def closed(_: Message) -> None:
         raise RuntimeError("unable to perform operation on <TCPTransport closed=True>; the handler is closed")
-
-    async def gone() -> Message:
-        return {"type": "http.disconnect"}
 
     asyncio.run(front()(dict(SCOPE), gone, closed))
 
@@ -97,9 +89,6 @@ def test_a_client_that_left_before_its_answer_causes_no_error() -> None:
 def test_another_error_while_answering_is_not_hidden() -> None:
     async def broken(_: Message) -> None:
         raise RuntimeError("Unexpected ASGI message")
-
-    async def gone() -> Message:
-        return {"type": "http.disconnect"}
 
     with pytest.raises(RuntimeError, match="Unexpected"):
         asyncio.run(front()(dict(SCOPE), gone, broken))

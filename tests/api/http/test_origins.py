@@ -2,23 +2,12 @@
 
 import pytest
 
-from harness.fakes.calls import FakeCalls
-from quorate.api.http.asgi import Receive, Scope, Send, respond_text
-from quorate.api.http.front import Front
-from quorate.api.http.gateway.application import Gateway
 from tests.api.exchange import request
+from tests.api.http.test_front import front
 
 KEY = "/v1/keys/a"
 PAGE = {"Origin": "http://evil.example"}
 BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64) Chrome/156"}
-
-
-async def pages(scope: Scope, receive: Receive, send: Send) -> None:
-    await respond_text(send, 200, "page")
-
-
-def front(*cors: str, names: tuple[str, ...] = ()) -> Front:
-    return Front(Gateway(FakeCalls(), 1000), pages, cors or ("*",), names=names)
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "PATCH", "DELETE"])
@@ -67,7 +56,7 @@ def test_browsers_cannot_use_a_foreign_name_for_this_member(method: str) -> None
 
 
 def test_an_origin_that_cors_names_reads_and_writes() -> None:
-    api = front("http://ours.example")
+    api = front(cors=["http://ours.example"])
     for method in ("GET", "PUT", "OPTIONS"):
         answer = request(api, method, KEY, headers={"Origin": "http://ours.example"})
         assert answer.status_code == 200

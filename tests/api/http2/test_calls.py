@@ -2,13 +2,19 @@
 
 import zlib
 
+import pytest
+
 from harness.fakes.http2_peer import WATCH, H2Client, RawClient, message
 from quorate.api.http2.events import CALL, CANCELLED, HALF_CLOSED, MESSAGE, OPENED
 from quorate.api.http2.limits import ConnectionLimits
 
 
-def test_unary_call_is_one_event_and_its_answer_is_ok() -> None:
-    client = H2Client()
+@pytest.fixture
+def client() -> H2Client:
+    return H2Client()
+
+
+def test_unary_call_is_one_event_and_its_answer_is_ok(client: H2Client) -> None:
     stream_id = client.call(b"request")
     ((kind, event_id, head, body),) = client.exchange()
     assert (kind, event_id, head.path, body) == (CALL, stream_id, b"/etcdserverpb.KV/Put", b"request")
@@ -21,8 +27,7 @@ def test_unary_call_is_one_event_and_its_answer_is_ok() -> None:
     assert not client.server.has_streams
 
 
-def test_answers_can_be_decoded_with_a_filled_header_table() -> None:
-    client = H2Client()
+def test_answers_can_be_decoded_with_a_filled_header_table(client: H2Client) -> None:
     for number in range(5):
         streams = [client.call(b"%d" % number) for _ in range(3)]
         client.exchange()
@@ -34,8 +39,7 @@ def test_answers_can_be_decoded_with_a_filled_header_table() -> None:
             assert client.trailers[stream_id] == {"grpc-status": "0"}
 
 
-def test_first_answers_may_overlap_a_stream_with_later_trailers() -> None:
-    client = H2Client()
+def test_first_answers_may_overlap_a_stream_with_later_trailers(client: H2Client) -> None:
     watch = client.open(WATCH)
     client.exchange()
     client.server.sender.start_response(watch)
@@ -49,8 +53,7 @@ def test_first_answers_may_overlap_a_stream_with_later_trailers() -> None:
     assert {client.headers[s]["content-type"] for s in (*calls, watch)} == {"application/grpc"}
 
 
-def test_peer_without_a_header_table_is_answered_with_literals() -> None:
-    client = H2Client()
+def test_peer_without_a_header_table_is_answered_with_literals(client: H2Client) -> None:
     client.h2.update_settings({1: 0})
     for _ in range(3):
         stream_id = client.call(b"x")
@@ -61,8 +64,7 @@ def test_peer_without_a_header_table_is_answered_with_literals() -> None:
         assert client.trailers[stream_id] == {"grpc-status": "0"}
 
 
-def test_a_peer_may_disable_its_header_table_later() -> None:
-    client = H2Client()
+def test_a_peer_may_disable_its_header_table_later(client: H2Client) -> None:
     for size in (None, 0, 4096):
         if size is not None:
             client.h2.update_settings({1: size})
@@ -74,8 +76,7 @@ def test_a_peer_may_disable_its_header_table_later() -> None:
         assert client.trailers[stream_id] == {"grpc-status": "0"}
 
 
-def test_error_is_trailers_only_with_a_percent_encoded_message() -> None:
-    client = H2Client()
+def test_error_is_trailers_only_with_a_percent_encoded_message(client: H2Client) -> None:
     stream_id = client.call(b"x")
     client.exchange()
     client.server.sender.finish(stream_id, 5, "100 % of Käse\n")
@@ -85,8 +86,7 @@ def test_error_is_trailers_only_with_a_percent_encoded_message() -> None:
     assert client.bodies[stream_id] == b""
 
 
-def test_long_error_message_spans_continuation_frames() -> None:
-    client = H2Client()
+def test_long_error_message_spans_continuation_frames(client: H2Client) -> None:
     stream_id = client.call(b"x")
     client.exchange()
     client.server.sender.finish(stream_id, 3, "m" * 40_000)
@@ -94,8 +94,7 @@ def test_long_error_message_spans_continuation_frames() -> None:
     assert client.headers[stream_id]["grpc-message"] == "m" * 40_000
 
 
-def test_streaming_call_is_reported_message_by_message() -> None:
-    client = H2Client()
+def test_streaming_call_is_reported_message_by_message(client: H2Client) -> None:
     stream_id = client.open(WATCH)
     assert [event[0] for event in client.exchange()] == [OPENED]
     client.send(stream_id, b"one", end=False)
@@ -112,8 +111,7 @@ def test_streaming_call_is_reported_message_by_message() -> None:
     assert client.trailers[stream_id] == {"grpc-status": "0"}
 
 
-def test_answer_before_the_client_has_finished_asks_it_to_stop() -> None:
-    client = H2Client()
+def test_answer_before_the_client_has_finished_asks_it_to_stop(client: H2Client) -> None:
     stream_id = client.open(WATCH)
     client.exchange()
     client.server.sender.finish(stream_id, 12, "unknown service")
@@ -122,8 +120,7 @@ def test_answer_before_the_client_has_finished_asks_it_to_stop() -> None:
     assert client.resets[stream_id] == 0
 
 
-def test_cancelled_call_is_reported_and_its_answer_dropped() -> None:
-    client = H2Client()
+def test_cancelled_call_is_reported_and_its_answer_dropped(client: H2Client) -> None:
     stream_id = client.call(b"x")
     client.exchange()
     client.h2.reset_stream(stream_id, 8)
@@ -132,8 +129,7 @@ def test_cancelled_call_is_reported_and_its_answer_dropped() -> None:
     assert not client.server.sender.has_output
 
 
-def test_unfinished_unary_call_that_is_cancelled_was_never_reported() -> None:
-    client = H2Client()
+def test_unfinished_unary_call_that_is_cancelled_was_never_reported(client: H2Client) -> None:
     stream_id = client.open()
     client.exchange()
     client.h2.reset_stream(stream_id, 8)
@@ -141,8 +137,7 @@ def test_unfinished_unary_call_that_is_cancelled_was_never_reported() -> None:
     assert client.server.streams.partial_bytes == 0
 
 
-def test_metadata_and_timeout_are_read_from_the_headers() -> None:
-    client = H2Client()
+def test_metadata_and_timeout_are_read_from_the_headers(client: H2Client) -> None:
     stream_id = client.open(
         WATCH, ("token", "secret"), ("blob-bin", "AAEC"), ("grpc-timeout", "1500m"), ("hasleader", "true")
     )
@@ -161,8 +156,7 @@ def test_deadline_of_each_call_is_its_own() -> None:
     assert seen == [1.0, 2.0, 3.0, 14_400.0, 1.0]
 
 
-def test_compressed_message_is_decoded_when_its_encoding_was_declared() -> None:
-    client = H2Client()
+def test_compressed_message_is_decoded_when_its_encoding_was_declared(client: H2Client) -> None:
     for name, bits in (("gzip", 31), ("deflate", 15)):
         packer = zlib.compressobj(wbits=bits)
         packed = packer.compress(b"a" * 5_000) + packer.flush()
@@ -182,16 +176,14 @@ def test_a_compression_bomb_is_rejected_at_the_message_limit() -> None:
     assert client.headers[stream_id]["grpc-status"] == "8"
 
 
-def test_compressed_flag_without_an_encoding_is_refused() -> None:
-    client = H2Client()
+def test_compressed_flag_without_an_encoding_is_refused(client: H2Client) -> None:
     stream_id = client.open()
     client.h2.send_data(stream_id, message(b"x", compressed=1), end_stream=True)
     assert client.exchange() == []
     assert client.headers[stream_id]["grpc-status"] == "13"
 
 
-def test_unknown_compression_is_unimplemented_and_names_the_known_ones() -> None:
-    client = H2Client()
+def test_unknown_compression_is_unimplemented_and_names_the_known_ones(client: H2Client) -> None:
     stream_id = client.open("/etcdserverpb.KV/Put", ("grpc-encoding", "snappy"))
     client.exchange()
     assert client.headers[stream_id]["grpc-status"] == "12"
@@ -209,8 +201,7 @@ def test_message_over_the_limit_is_refused_by_its_announced_length() -> None:
     assert client.resets[stream_id] == 0
 
 
-def test_a_unary_call_has_exactly_one_message() -> None:
-    client = H2Client()
+def test_a_unary_call_has_exactly_one_message(client: H2Client) -> None:
     none, two, torn = client.open(), client.open(), client.open()
     client.h2.end_stream(none)
     client.h2.send_data(two, message(b"a") + message(b"b"), end_stream=True)
@@ -219,8 +210,7 @@ def test_a_unary_call_has_exactly_one_message() -> None:
     assert [client.headers[stream_id]["grpc-status"] for stream_id in (none, two, torn)] == ["12", "12", "13"]
 
 
-def test_a_lost_connection_cancels_its_open_calls() -> None:
-    client = H2Client()
+def test_a_lost_connection_cancels_its_open_calls(client: H2Client) -> None:
     unary, watch = client.call(b"x"), client.open(WATCH)
     client.open()
     client.exchange()

@@ -48,8 +48,7 @@ def test_large_request_arrives_whole() -> None:
     assert [(event[0], event[3] == body) for event in events] == [(CALL, True)]
 
 
-def test_nothing_is_sent_beyond_the_connection_window() -> None:
-    client = RawClient()
+def test_nothing_is_sent_beyond_the_connection_window(client: RawClient) -> None:
     client.give(client.call(1, b"x") + client.call(3, b"x"))
     client.server.sender.respond(1, b"a" * 50_000)
     client.server.sender.respond(3, b"b" * 50_000)
@@ -58,8 +57,7 @@ def test_nothing_is_sent_beyond_the_connection_window() -> None:
     assert sum(data_bytes(client).values()) == 1_000
 
 
-def test_a_slow_reader_of_one_stream_does_not_block_another() -> None:
-    client = RawClient()
+def test_a_slow_reader_of_one_stream_does_not_block_another(client: RawClient) -> None:
     client.give(frames.settings({frames.INITIAL_WINDOW_SIZE: 20_000}) + client.call(1, b"x") + client.call(3, b"x"))
     client.server.sender.respond(1, b"a" * 1_000_000)
     assert data_bytes(client) == {1: 20_000}
@@ -76,8 +74,7 @@ def test_streams_take_turns() -> None:
     assert order[:4] == [1, 3, 1, 3]
 
 
-def test_no_more_than_the_budget_leaves_at_once() -> None:
-    client = RawClient()
+def test_no_more_than_the_budget_leaves_at_once(client: RawClient) -> None:
     client.give(frames.window_update(0, 1 << 30) + frames.settings({frames.INITIAL_WINDOW_SIZE: 1 << 30}))
     client.give(client.call(1, b"x"))
     client.server.sender.respond(1, b"a" * 50_000_000)
@@ -85,8 +82,7 @@ def test_no_more_than_the_budget_leaves_at_once() -> None:
     assert client.server.sender.has_output
 
 
-def test_queued_messages_of_a_stream_are_limited_and_stay_in_order() -> None:
-    client = RawClient()
+def test_queued_messages_of_a_stream_are_limited_and_stay_in_order(client: RawClient) -> None:
     client.give(frames.window_update(0, 1 << 30) + frames.settings({frames.INITIAL_WINDOW_SIZE: 1 << 30}))
     client.give(client.headers(1, request_headers(WATCH)))
     sent = 0
@@ -101,8 +97,7 @@ def test_queued_messages_of_a_stream_are_limited_and_stay_in_order() -> None:
     assert [1] == client.server.sender.pop_unblocked()
 
 
-def test_initial_window_may_change_both_ways_under_a_stream() -> None:
-    client = RawClient()
+def test_initial_window_may_change_both_ways_under_a_stream(client: RawClient) -> None:
     client.give(frames.window_update(0, 1 << 20) + client.call(1, b"x"))
     client.server.sender.respond(1, b"a" * 100_000)
     assert data_bytes(client) == {1: 65_535}
@@ -115,24 +110,19 @@ def test_initial_window_may_change_both_ways_under_a_stream() -> None:
     assert data_bytes(client) == {1: 100_005 - 65_536}
 
 
-def test_window_update_before_the_answer_counts() -> None:
-    client = RawClient()
+def test_window_update_before_the_answer_counts(client: RawClient) -> None:
     client.give(frames.settings({frames.INITIAL_WINDOW_SIZE: 0}) + client.call(1, b"x") + frames.window_update(1, 9))
     client.server.sender.respond(1, b"abcd")
     assert data_bytes(client) == {1: 9}
     assert not client.server.has_streams
 
 
-def test_window_overflow_resets_the_stream() -> None:
-    client = RawClient()
-    client.give(client.call(1, b"x") + frames.window_update(1, frames.WINDOW_LARGEST))
-    assert client.resets() == [(1, frames.FLOW_CONTROL_ERROR)]
-
-
-def test_zero_window_update_resets_the_stream() -> None:
-    client = RawClient()
-    client.give(client.call(1, b"x") + frames.window_update(1, 0))
-    assert client.resets() == [(1, frames.PROTOCOL_ERROR)]
+@pytest.mark.parametrize(
+    ("increment", "code"), [(frames.WINDOW_LARGEST, frames.FLOW_CONTROL_ERROR), (0, frames.PROTOCOL_ERROR)]
+)
+def test_a_window_update_of_too_much_or_nothing_resets_the_stream(client: RawClient, increment: int, code: int) -> None:
+    client.give(client.call(1, b"x") + frames.window_update(1, increment))
+    assert client.resets() == [(1, code)]
 
 
 def test_a_producer_is_blocked_and_notified_when_it_may_continue() -> None:
@@ -149,8 +139,7 @@ def test_a_producer_is_blocked_and_notified_when_it_may_continue() -> None:
     assert client.server.sender.send(1, b"a")
 
 
-def test_a_client_that_never_reads_costs_no_more_than_its_answer() -> None:
-    client = RawClient()
+def test_a_client_that_never_reads_costs_no_more_than_its_answer(client: RawClient) -> None:
     client.give(client.call(1, b"x"))
     client.server.sender.respond(1, b"a" * 50_000_000)
     assert sum(data_bytes(client).values()) == 65_535
@@ -172,9 +161,8 @@ def test_a_client_that_exceeds_the_connection_window_is_disconnected() -> None:
     client = RawClient(ConnectionLimits(connection_window_bytes=65_535, stream_window_bytes=65_535))
     many = b"".join(client.call(2 * number + 1, b"x" * 16_000) for number in range(5))
     client.give(many)
-    answer = client.goaway()
-    assert answer is not None
-    assert answer[0] == frames.FLOW_CONTROL_ERROR
+    code, _ = client.goaway()
+    assert code == frames.FLOW_CONTROL_ERROR
 
 
 @settings(max_examples=60, deadline=None)

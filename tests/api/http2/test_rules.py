@@ -65,9 +65,8 @@ def goaway_code(client: RawClient) -> int | None:
 
 
 @pytest.mark.parametrize("name", CONNECTION_ERRORS)
-def test_connection_error_ends_in_goaway(name: str) -> None:
+def test_connection_error_ends_in_goaway(client: RawClient, name: str) -> None:
     data, error_code = CONNECTION_ERRORS[name]
-    client = RawClient()
     assert [event[0] for event in client.give(client.call(1, b"x"))] == [CALL]
     client.give(data)
     assert goaway_code(client) == error_code
@@ -92,9 +91,8 @@ FLOODS: dict[str, tuple[Callable[[int], bytes], bytes]] = {
 
 
 @pytest.mark.parametrize("name", FLOODS)
-def test_a_flood_is_answered_with_enhance_your_calm(name: str) -> None:
+def test_a_flood_is_answered_with_enhance_your_calm(client: RawClient, name: str) -> None:
     make, text = FLOODS[name]
-    client = RawClient()
     client.give(client.headers(1, request_headers(WATCH)))
     for number in range(50_000):
         client.give(make(number))
@@ -105,16 +103,14 @@ def test_a_flood_is_answered_with_enhance_your_calm(name: str) -> None:
     assert reason.startswith(text)
 
 
-def test_a_continuation_flood_is_answered_with_enhance_your_calm() -> None:
-    client = RawClient()
+def test_a_continuation_flood_is_answered_with_enhance_your_calm(client: RawClient) -> None:
     client.give(frame(frames.HEADERS, 0, 1, b""))
     for _ in range(100):
         client.give(frame(frames.CONTINUATION, 0, 1, b"\x00\x01a\x01b"))
     assert goaway_code(client) == frames.ENHANCE_YOUR_CALM
 
 
-def test_steady_use_of_control_frames_is_not_a_flood() -> None:
-    client = RawClient()
+def test_steady_use_of_control_frames_is_not_a_flood(client: RawClient) -> None:
     client.give(client.headers(1, request_headers(WATCH)))
     for second in range(60):
         for _ in range(500):
@@ -144,9 +140,8 @@ STREAM_ERRORS: dict[str, tuple[HeaderList, int]] = {
 
 
 @pytest.mark.parametrize("name", STREAM_ERRORS)
-def test_malformed_request_resets_its_stream_only(name: str) -> None:
+def test_malformed_request_resets_its_stream_only(client: RawClient, name: str) -> None:
     headers, error_code = STREAM_ERRORS[name]
-    client = RawClient()
     assert client.give(client.headers(1, headers)) == []
     assert client.resets() == [(1, error_code)]
     assert [event[0] for event in client.give(client.call(3, b"x"))] == [CALL]
@@ -174,9 +169,8 @@ REFUSALS: dict[str, tuple[HeaderList, dict[str, str]]] = {
 
 
 @pytest.mark.parametrize("name", REFUSALS)
-def test_a_request_that_is_no_grpc_call_is_rejected(name: str) -> None:
+def test_a_request_that_is_no_grpc_call_is_rejected(client: RawClient, name: str) -> None:
     headers, expected = REFUSALS[name]
-    client = RawClient()
     block = client.encoder.encode(headers)
     first, rest = block[:16_000], [block[at : at + 16_000] for at in range(16_000, len(block), 16_000)]
     client.give(frame(frames.HEADERS, 0, 1, first))
@@ -187,28 +181,24 @@ def test_a_request_that_is_no_grpc_call_is_rejected(name: str) -> None:
     assert {name: answer[name] for name in expected} == expected
 
 
-def test_metadata_with_surrounding_spaces_are_accepted() -> None:
-    client = RawClient()
+def test_metadata_with_surrounding_spaces_are_accepted(client: RawClient) -> None:
     [(kind, _, head, _)] = client.give(client.call(1, b"x", PUT, ("token", " abc.7 ")))
     assert (kind, dict(head.metadata)[b"token"]) == (CALL, b" abc.7 ")
 
 
 @pytest.mark.parametrize("te", [None, "gzip", "trailers, deflate"])
-def test_the_te_header_is_optional(te: str | None) -> None:
-    client = RawClient()
+def test_the_te_header_is_optional(client: RawClient, te: str | None) -> None:
     headers = without(request_headers(WATCH), "te") + ([("te", te)] if te else [])
     assert [event[0] for event in client.give(client.headers(1, headers))] == [OPENED]
 
 
 @pytest.mark.parametrize("kind", ["application/grpc+proto", "application/grpc;charset=utf-8", "APPLICATION/GRPC"])
-def test_content_type_may_have_a_suffix(kind: str) -> None:
-    client = RawClient()
+def test_content_type_may_have_a_suffix(client: RawClient, kind: str) -> None:
     headers = [*without(request_headers(WATCH), "content-type"), ("content-type", kind)]
     assert [event[0] for event in client.give(client.headers(1, headers))] == [OPENED]
 
 
-def test_padding_and_priority_are_removed() -> None:
-    client = RawClient()
+def test_padding_and_priority_are_removed(client: RawClient) -> None:
     block = client.encoder.encode(request_headers())
     payload = b"\x03" + b"\x80\x00\x00\x01\x10" + block + b"\0\0\0"
     client.give(frame(frames.HEADERS, 0x2C, 1, payload))
@@ -216,30 +206,26 @@ def test_padding_and_priority_are_removed() -> None:
     assert (kind, body) == (CALL, b"body")
 
 
-def test_request_trailers_end_the_request() -> None:
-    client = RawClient()
+def test_request_trailers_end_the_request(client: RawClient) -> None:
     client.give(client.headers(1, request_headers()) + frame(frames.DATA, 0, 1, message(b"body")))
     trailers = client.headers(1, [("x", "y")], frames.END_HEADERS | frames.END_STREAM)
     ((kind, _, _, body),) = client.give(trailers)
     assert (kind, body) == (CALL, b"body")
 
 
-def test_second_headers_without_end_are_malformed() -> None:
-    client = RawClient()
+def test_second_headers_without_end_are_malformed(client: RawClient) -> None:
     client.give(client.headers(1, request_headers(WATCH)))
     assert [event[0] for event in client.give(client.headers(1, [("x", "y")]))] == [CANCELLED]
     assert client.resets() == [(1, frames.PROTOCOL_ERROR)]
 
 
-def test_data_after_the_end_of_a_request_resets_its_stream() -> None:
-    client = RawClient()
+def test_data_after_the_end_of_a_request_resets_its_stream(client: RawClient) -> None:
     client.give(client.call(1, b"x"))
     assert [event[0] for event in client.give(frame(frames.DATA, 0, 1, b"more"))] == [CANCELLED]
     assert client.resets() == [(1, frames.STREAM_CLOSED)]
 
 
-def test_headers_on_a_closed_stream_end_the_connection() -> None:
-    client = RawClient()
+def test_headers_on_a_closed_stream_end_the_connection(client: RawClient) -> None:
     client.give(client.call(1, b"x"))
     client.server.sender.respond(1, b"y")
     client.take()
@@ -247,8 +233,7 @@ def test_headers_on_a_closed_stream_end_the_connection() -> None:
     assert goaway_code(client) == frames.STREAM_CLOSED
 
 
-def test_late_frames_of_a_stream_that_we_ended_are_ignored() -> None:
-    client = RawClient()
+def test_late_frames_of_a_stream_that_we_ended_are_ignored(client: RawClient) -> None:
     client.give(client.headers(1, request_headers("/no.Such/Method")))
     client.server.sender.finish(1, 12, "unknown service no.Such")
     client.take()
@@ -256,8 +241,7 @@ def test_late_frames_of_a_stream_that_we_ended_are_ignored() -> None:
     assert client.take() == []
 
 
-def test_content_length_that_differs_resets_the_stream() -> None:
-    client = RawClient()
+def test_content_length_that_differs_resets_the_stream(client: RawClient) -> None:
     assert client.give(client.call(1, b"x", PUT, ("content-length", "7"))) == []
     assert client.resets() == [(1, frames.PROTOCOL_ERROR)]
     assert [event[0] for event in client.give(client.call(3, b"xy", PUT, ("content-length", "7")))] == [CALL]
@@ -285,15 +269,13 @@ def test_first_frame_has_to_be_settings() -> None:
     assert goaway_code(client) == frames.PROTOCOL_ERROR
 
 
-def test_ping_is_answered_with_its_content() -> None:
-    client = RawClient()
+def test_ping_is_answered_with_its_content(client: RawClient) -> None:
     client.give(frame(frames.PING, 0, 0, b"abcdefgh"))
     assert client.take() == [(frames.PING, frames.ACK, 0, b"abcdefgh")]
 
 
 @pytest.mark.parametrize(("size", "answered"), [(10, 0), (1000, 3), (POSTPONED_BYTES, 100)])
-def test_a_bandwidth_ping_is_answered_when_much_was_sent_or_at_the_next_tick(size: int, answered: int) -> None:
-    client = RawClient()
+def test_a_bandwidth_ping_is_answered_when_much_was_sent_or_at_the_next_tick(client, size, answered):
     client.give(frames.window_update(0, 1 << 30))
     acknowledgement = (frames.PING, frames.ACK, 0, BANDWIDTH_PING)
     pings = acknowledged = 0
@@ -310,8 +292,7 @@ def test_a_bandwidth_ping_is_answered_when_much_was_sent_or_at_the_next_tick(siz
     assert pings == acknowledged + client.take().count(acknowledgement)
 
 
-def test_pings_after_answers_are_never_too_many() -> None:
-    client = RawClient()
+def test_pings_after_answers_are_never_too_many(client: RawClient) -> None:
     for number in range(100):
         client.give(client.call(2 * number + 1, b"x"))
         client.server.sender.respond(2 * number + 1, b"y")
@@ -320,8 +301,7 @@ def test_pings_after_answers_are_never_too_many() -> None:
     assert not client.server.closed
 
 
-def test_third_ping_within_the_minimum_time_is_too_many() -> None:
-    client = RawClient()
+def test_third_ping_within_the_minimum_time_is_too_many(client: RawClient) -> None:
     client.give(client.headers(1, request_headers(WATCH)))
     for now, closed in ((0.0, False), (6.0, False), (12.0, False), (13.0, False), (14.0, False), (15.0, True)):
         client.now = now
@@ -330,8 +310,7 @@ def test_third_ping_within_the_minimum_time_is_too_many() -> None:
     assert client.goaway() == (frames.ENHANCE_YOUR_CALM, b"too_many_pings")
 
 
-def test_pings_without_streams_are_too_many() -> None:
-    client = RawClient()
+def test_pings_without_streams_are_too_many(client: RawClient) -> None:
     for now in (0.0, 60.0, 120.0, 180.0):
         client.now = now
         client.give(frame(frames.PING, 0, 0, b"abcdefgh"))
@@ -353,8 +332,7 @@ def test_a_silent_peer_is_pinged_and_then_disconnected() -> None:
     assert client.server.closed
 
 
-def test_drain_finishes_open_calls_and_rejects_new_ones() -> None:
-    client = RawClient()
+def test_drain_finishes_open_calls_and_rejects_new_ones(client: RawClient) -> None:
     client.give(client.call(1, b"x"))
     client.server.drain()
     first, ping = client.take()
@@ -371,8 +349,7 @@ def test_drain_finishes_open_calls_and_rejects_new_ones() -> None:
     assert client.server.is_drained
 
 
-def test_settings_are_acknowledged_and_unknown_ones_ignored() -> None:
-    client = RawClient()
+def test_settings_are_acknowledged_and_unknown_ones_ignored(client: RawClient) -> None:
     client.give(frames.settings({0x99: 7, 3: 1}))
     assert client.take() == [(frames.SETTINGS, frames.ACK, 0, b"")]
 
@@ -402,11 +379,10 @@ def test_requests_without_a_body_yet_are_limited() -> None:
 
 @pytest.mark.parametrize("content_type", [None, "application/json", "text/plain"])
 @pytest.mark.parametrize("method", ["GET", "POST", "BREW"])
-def test_the_body_of_a_request_without_grpcs_content_type_is_passed_on(content_type: str | None, method: str) -> None:
+def test_the_body_of_a_request_without_grpcs_content_type_is_passed_on(client, content_type, method):
     headers = [(":method", method), *without(without(request_headers(), ":method"), "content-type")]
     if content_type is not None:
         headers.append(("content-type", content_type))
-    client = RawClient()
     [(kind, _, head, _)] = client.give(client.headers(1, headers))
     assert (kind, head.is_plain) == (OPENED, True)
     assert (b":method", method.encode()) in head.fields

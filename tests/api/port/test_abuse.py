@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import grpc.aio
 import pytest
 
+from harness.callers import messages
 from harness.deadlines import until
 from harness.fakes.calls import FakeCalls
 from harness.faults import floods
@@ -119,10 +120,7 @@ async def test_streams_over_the_limit_are_refused(monkeypatch: pytest.MonkeyPatc
             assert await call.read() == b"\x08\x01"
         refused = method(iter([b""]))
         assert await refused.code() in (grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL)  # as grpcio reads it
-        assert await refused.details() in (
-            errors.TOO_MANY_REQUESTS.text,
-            "Internal error from Core",
-        )  # grpcio's own
+        assert await refused.details() in (errors.TOO_MANY_REQUESTS.text, "Internal error from Core")  # grpcio's own
         kept.pop().cancel()
         await until(lambda: api.listener.grpc.streams == 9)
         assert await method(iter([b""])).read() == b"\x08\x01"
@@ -251,22 +249,12 @@ def test_requests_of_a_client_that_reads_no_answers_are_rejected(monkeypatch: py
     assert [-1] == [response.watch_id for response in good.responses[1:]]
 
 
-def nested(depth: int) -> rpc_pb2.TxnRequest:
-    """Build a transaction nested three levels deep."""
-    txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"deep"))])
-    for _ in range(depth):
-        txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_txn=txn)])
-    return txn
-
-
 async def test_the_depth_of_nested_transactions_is_limited() -> None:
     async with worker() as api, api.channel() as channel:
         for body in (floods.nested_txn(200), floods.nested_txn(50_000)):
             code, _ = await failure(unary(channel, "/etcdserverpb.KV/Txn", body))
             assert code in (errors.Code.INTERNAL, errors.Code.INVALID_ARGUMENT, errors.Code.UNKNOWN)
-        wide = rpc_pb2.TxnRequest(
-            success=[rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"%d" % n)) for n in range(20_000)]
-        )
+        wide = messages.txn_puts((b"%d" % number for number in range(20_000)), b"")
         refused = await failure(unary(channel, "/etcdserverpb.KV/Txn", wide))
         assert refused[1] == errors.TOO_MANY_OPS.text
         await serves_others(api)

@@ -1,9 +1,7 @@
 """HTTP/1.1 and 1.0 on a socket: each request keeps its body and gets one answer, whatever else its client offers."""
 
 import asyncio
-import contextlib
 import socket
-from collections.abc import AsyncIterator
 
 import pytest
 
@@ -33,24 +31,15 @@ async def pieces(scope: Scope, receive: Receive, send: Send) -> None:
     await send({"type": "http.response.body", "body": b"two"})
 
 
-@contextlib.asynccontextmanager
-async def connected(app) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    ours, theirs = socket.socketpair()
-    uvicorn = Uvicorn(app)
-    await asyncio.get_running_loop().connect_accepted_socket(uvicorn.protocol, theirs)
-    reader, writer = await asyncio.open_connection(sock=ours)
-    try:
-        yield reader, writer
-    finally:
-        writer.close()
-        uvicorn.abort()
-
-
 def answers(app, *parts: bytes) -> bytes:
     """Send the parts, each in a separate read, then half-close. Returns everything the client receives."""
 
     async def scenario() -> bytes:
-        async with connected(app) as (reader, writer):
+        ours, theirs = socket.socketpair()
+        uvicorn = Uvicorn(app)
+        await asyncio.get_running_loop().connect_accepted_socket(uvicorn.protocol, theirs)
+        reader, writer = await asyncio.open_connection(sock=ours)
+        try:
             for part in parts:
                 writer.write(part)
                 await writer.drain()
@@ -58,6 +47,9 @@ def answers(app, *parts: bytes) -> bytes:
                     await asyncio.sleep(0)
             writer.write(b"GET /last HTTP/1.1\r\nConnection: close\r\n\r\n")
             return await reader.read()
+        finally:
+            writer.close()
+            uvicorn.abort()
 
     return run(scenario)
 

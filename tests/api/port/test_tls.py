@@ -9,7 +9,6 @@ import socket
 import ssl
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import grpc.aio
 import httpx
@@ -21,12 +20,11 @@ from quorate.api.calls.dispatch import Context, Route
 from quorate.api.calls.protocols import Done
 from quorate.api.port import tls as encrypted
 from quorate.api.port.tls import TlsPort
-from quorate.node.settings.config import Config
-from quorate.node.tls import policy
 from quorate.node.tls.certificates import Purpose, Subject
 from quorate.proto import frames
 from quorate.proto.frames import frame
 from tests.api.worker import Worker, get, put, unary, worker
+from tests.node.tls.sides import mutual_files, server_files
 
 REFUSED = "rejected connection on client endpoint"
 
@@ -34,16 +32,6 @@ REFUSED = "rejected connection on client endpoint"
 @pytest.fixture
 def authority(tmp_path: Path) -> Authority:
     return Authority(tmp_path, "good")
-
-
-def make_port(authority: Authority, **settings: Any) -> TlsPort:
-    cert, key, _ = authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
-    given: dict[str, Any] = {"data_dir": str(authority.directory / "m"), "cert_file": cert, "key_file": key, **settings}
-    return TlsPort(policy.client_side(Config(**given)))
-
-
-def mutual(authority: Authority, **settings: Any) -> TlsPort:
-    return make_port(authority, client_cert_auth=True, trusted_ca_file=str(authority.ca_file), **settings)
 
 
 def channel(w: Worker, authority: Authority, cert: str = "", key: str = "") -> grpc.aio.Channel:
@@ -77,7 +65,7 @@ def causes(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 async def test_grpc_and_http_share_the_port(authority: Authority) -> None:
-    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+    async with worker(tls=TlsPort(server_files(authority))) as w, channel(w, authority) as one:
         large = b"v" * 1_000_000
         assert (await put(one, b"foo", large)).header.revision == 2
         assert (await get(one, b"foo")).kvs[0].value == large
@@ -95,7 +83,7 @@ async def test_alpn_prefers_h2_as_etcd_does(authority: Authority) -> None:
         with dial(w, context) as connection:
             return connection.selected_alpn_protocol()
 
-    async with worker(tls=make_port(authority)) as w:
+    async with worker(tls=TlsPort(server_files(authority))) as w:
         for offered, expected in ((["h2"], "h2"), (["http/1.1", "h2"], "h2"), (["http/1.1"], "http/1.1")):
             assert await asyncio.to_thread(chosen, w, offered) == expected
 
@@ -115,7 +103,7 @@ async def test_a_client_over_tls_may_ping_at_any_time(authority: Authority) -> N
                     answer.read(int.from_bytes(head[:3], "big"))
         return set(kinds)
 
-    async with worker(tls=make_port(authority)) as w:
+    async with worker(tls=TlsPort(server_files(authority))) as w:
         kinds = await asyncio.to_thread(answered, w)
         assert frames.PING in kinds
         assert frames.GOAWAY not in kinds
@@ -130,7 +118,7 @@ async def test_calls_have_the_common_name_of_the_clients_certificate(authority, 
         done(None, b"")
 
     cert, key, _ = authority.files("alice", Subject("alice"), Purpose.CLIENT)
-    port = mutual(authority) if client_cert_auth else make_port(authority, trusted_ca_file=str(authority.ca_file))
+    port = TlsPort(server_files(authority, client_cert_auth=client_cert_auth, trusted_ca_file=str(authority.ca_file)))
     async with worker(tls=port) as w:
         w.calls.routes["/etcdserverpb.KV/Compact"] = Route(who)
         async with channel(w, authority, cert, key) as one:
@@ -152,7 +140,7 @@ async def test_bad_certificates_are_rejected_with_a_reason_and_others_served(aut
         "revoked": revoked[:2],
         "didn't provide a certificate": ("", ""),
     }
-    port = mutual(authority, client_crl_file=authority.revoke(tmp_path / "crl.pem", revoked[2]))
+    port = TlsPort(mutual_files(authority, client_crl_file=authority.revoke(tmp_path / "crl.pem", revoked[2])))
     caplog.set_level(logging.WARNING, "quorate")
     async with worker(tls=port) as w, channel(w, authority, *good[:2]) as one:
         await put(one, b"k", b"v")
@@ -167,7 +155,7 @@ async def test_bad_certificates_are_rejected_with_a_reason_and_others_served(aut
 
 async def test_a_client_refuses_a_server_for_another_host(authority, caplog):
     cert, key, _ = authority.files("elsewhere", Subject("x", ("elsewhere.example",)), Purpose.SERVER)
-    port = make_port(authority, cert_file=cert, key_file=key)
+    port = TlsPort(server_files(authority, cert_file=cert, key_file=key))
     caplog.set_level(logging.WARNING, "quorate")
     async with worker(tls=port) as w:
         with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
@@ -196,7 +184,7 @@ async def test_a_connection_without_tls_is_rejected_with_one_log_line(authority,
             return heard
 
     caplog.set_level(logging.WARNING, "quorate")
-    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+    async with worker(tls=TlsPort(server_files(authority))) as w, channel(w, authority) as one:
         for _ in range(3):
             heard = await asyncio.to_thread(say, w)
             assert answer is None or heard == answer
@@ -208,7 +196,7 @@ async def test_a_connection_without_tls_is_rejected_with_one_log_line(authority,
 async def test_a_client_without_a_handshake_is_disconnected(authority, monkeypatch, caplog):
     monkeypatch.setattr(encrypted, "HANDSHAKE_TIMEOUT_S", 0.05)
     caplog.set_level(logging.WARNING, "quorate")
-    async with worker(tls=make_port(authority)) as w:
+    async with worker(tls=TlsPort(server_files(authority))) as w:
         reader, writer = await asyncio.open_connection(*w.host_and_port)
         assert await reader.read() == b""
         writer.close()
@@ -217,7 +205,7 @@ async def test_a_client_without_a_handshake_is_disconnected(authority, monkeypat
 
 async def test_the_oldest_pending_handshake_is_dropped_for_a_new_client(authority, monkeypatch):
     monkeypatch.setattr(encrypted, "HANDSHAKES_MAX", 2)
-    port = make_port(authority)
+    port = TlsPort(server_files(authority))
 
     async with worker(tls=port) as w:
         silent = []
@@ -238,7 +226,7 @@ async def test_new_files_serve_new_connections_and_old_ones_stay(authority: Auth
             assert shown is not None
             return str(shown["serialNumber"])
 
-    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+    async with worker(tls=TlsPort(server_files(authority))) as w, channel(w, authority) as one:
         await put(one, b"k", b"v")
         before = await asyncio.to_thread(serial, w)
         authority.files("server", Subject("server", ("localhost", "127.0.0.1")), Purpose.SERVER)
@@ -251,7 +239,7 @@ async def test_a_new_ca_applies_to_the_next_client(authority: Authority, tmp_pat
     old = authority.files("old", Subject("old"), Purpose.CLIENT)
     new = successor.files("new", Subject("new"), Purpose.CLIENT)
 
-    async with worker(tls=mutual(authority)) as w:
+    async with worker(tls=TlsPort(mutual_files(authority))) as w:
         assert "heard" in await asyncio.to_thread(refusal_of, w, authority.dialler(*old[:2]))
         trusting = authority.dialler(*new[:2])  # of the server's certificate, which does not change
         assert "unknown ca" in await asyncio.to_thread(refusal_of, w, trusting)
@@ -271,13 +259,13 @@ async def test_a_path_may_have_tls(authority: Authority, tmp_path: Path) -> None
             return heard
 
     path = tmp_path / "s"
-    async with worker(url=f"unixs://{path}", tls=make_port(authority)) as w:
+    async with worker(url=f"unixs://{path}", tls=TlsPort(server_files(authority))) as w:
         assert w.address == str(path)
         assert (await asyncio.to_thread(ask, w.address)).endswith(b"hello")
 
 
 async def test_requests_of_a_client_that_does_not_read_are_not_read(authority: Authority) -> None:
-    async with worker(tls=make_port(authority)) as w, channel(w, authority) as one:
+    async with worker(tls=TlsPort(server_files(authority))) as w, channel(w, authority) as one:
         await put(one, b"k", b"v" * 1_000_000)
         reading = [asyncio.ensure_future(get(one, b"k")) for _ in range(40)]
         await until(lambda: any(connection.queued_bytes for connection in w.listener.grpc.connections))

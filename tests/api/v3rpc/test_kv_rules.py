@@ -5,6 +5,7 @@ import random
 import pytest
 
 from harness import seeds
+from harness.checking.calls import put
 from quorate.api.v3rpc.kv import is_serializable
 from quorate.proto.rpc_pb2 import Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from quorate.wire import errors
@@ -21,10 +22,6 @@ from quorate.wire.requests import (
 from tests.refusals import error_of, fails
 
 
-def put(key: bytes) -> RequestOp:
-    return RequestOp(request_put=PutRequest(key=key))
-
-
 def delete(key: bytes, range_end: bytes = b"") -> RequestOp:
     return RequestOp(request_delete_range=DeleteRangeRequest(key=key, range_end=range_end))
 
@@ -35,6 +32,10 @@ def get(key: bytes, *, serializable: bool = False) -> RequestOp:
 
 def txn(success: list[RequestOp], failure: list[RequestOp] | None = None) -> RequestOp:
     return RequestOp(request_txn=TxnRequest(success=success, failure=failure or []))
+
+
+def then(*success: RequestOp) -> TxnRequest:
+    return TxnRequest(success=success)
 
 
 @pytest.mark.parametrize(
@@ -72,34 +73,25 @@ def test_requests_without_a_fault_pass() -> None:
 TXNS: dict[str, tuple[TxnRequest, EtcdError | None]] = {
     "empty": (TxnRequest(), None),
     "compare without a key": (TxnRequest(compare=[Compare()]), errors.EMPTY_KEY),
-    "op without a request": (TxnRequest(success=[RequestOp()]), errors.KEY_NOT_FOUND),
+    "op without a request": (then(RequestOp()), errors.KEY_NOT_FOUND),
     "op without a key": (TxnRequest(failure=[put(b"")]), errors.EMPTY_KEY),
-    "nested op without a key": (TxnRequest(success=[txn([get(b"")])]), errors.EMPTY_KEY),
-    "two puts of one key": (TxnRequest(success=[put(b"a"), put(b"a")]), errors.DUPLICATE_KEY),
+    "nested op without a key": (then(txn([get(b"")])), errors.EMPTY_KEY),
+    "two puts of one key": (then(put(b"a"), put(b"a")), errors.DUPLICATE_KEY),
     "puts in different branches": (TxnRequest(success=[put(b"a")], failure=[put(b"a")]), None),
-    "put of a deleted key": (TxnRequest(success=[put(b"a"), delete(b"a")]), errors.DUPLICATE_KEY),
-    "put inside a deleted range": (TxnRequest(success=[put(b"b"), delete(b"a", b"c")]), errors.DUPLICATE_KEY),
-    "put at the end of a deleted range": (TxnRequest(success=[put(b"c"), delete(b"a", b"c")]), None),
-    "put inside an open deleted range": (TxnRequest(success=[put(b"z"), delete(b"a", b"\0")]), None),
-    "empty deleted range": (TxnRequest(success=[put(b"b"), delete(b"c", b"a")]), None),
-    "overlapping deletes": (TxnRequest(success=[delete(b"a", b"c"), delete(b"b")]), None),
-    "range of a put key": (TxnRequest(success=[put(b"a"), get(b"a")]), None),
-    "nested put of an outer key": (TxnRequest(success=[put(b"a"), txn([put(b"a")])]), errors.DUPLICATE_KEY),
-    "nested put of an outer deleted key": (
-        TxnRequest(success=[txn([], [put(b"a")]), delete(b"a")]),
-        errors.DUPLICATE_KEY,
-    ),
-    "outer put of a nested deleted key": (
-        TxnRequest(success=[txn([delete(b"a")]), put(b"a")]),
-        errors.DUPLICATE_KEY,
-    ),
-    "both branches of one nested put": (TxnRequest(success=[txn([put(b"a")], [put(b"a")])]), None),
-    "siblings that put one key": (TxnRequest(success=[txn([put(b"a")]), txn([], [put(b"a")])]), errors.DUPLICATE_KEY),
-    "delete in an earlier sibling of a put": (
-        TxnRequest(success=[txn([delete(b"a")]), txn([put(b"a")])]),
-        errors.DUPLICATE_KEY,
-    ),
-    "delete in a later sibling of a put": (TxnRequest(success=[txn([put(b"a")]), txn([delete(b"a")])]), None),
+    "put of a deleted key": (then(put(b"a"), delete(b"a")), errors.DUPLICATE_KEY),
+    "put inside a deleted range": (then(put(b"b"), delete(b"a", b"c")), errors.DUPLICATE_KEY),
+    "put at the end of a deleted range": (then(put(b"c"), delete(b"a", b"c")), None),
+    "put inside an open deleted range": (then(put(b"z"), delete(b"a", b"\0")), None),
+    "empty deleted range": (then(put(b"b"), delete(b"c", b"a")), None),
+    "overlapping deletes": (then(delete(b"a", b"c"), delete(b"b")), None),
+    "range of a put key": (then(put(b"a"), get(b"a")), None),
+    "nested put of an outer key": (then(put(b"a"), txn([put(b"a")])), errors.DUPLICATE_KEY),
+    "nested put of an outer deleted key": (then(txn([], [put(b"a")]), delete(b"a")), errors.DUPLICATE_KEY),
+    "outer put of a nested deleted key": (then(txn([delete(b"a")]), put(b"a")), errors.DUPLICATE_KEY),
+    "both branches of one nested put": (then(txn([put(b"a")], [put(b"a")])), None),
+    "siblings that put one key": (then(txn([put(b"a")]), txn([], [put(b"a")])), errors.DUPLICATE_KEY),
+    "delete in an earlier sibling of a put": (then(txn([delete(b"a")]), txn([put(b"a")])), errors.DUPLICATE_KEY),
+    "delete in a later sibling of a put": (then(txn([put(b"a")]), txn([delete(b"a")])), None),
 }
 
 

@@ -15,12 +15,12 @@ class RingOfStorage:
     """The part of a ring that the quota check uses. Records the requests to storage."""
 
     def __init__(self) -> None:
-        self.handlers: dict[tuple[Part, Kind], object] = {}
         self.local = "the lane of this member"
         self.asked: list[tuple[object, ...]] = []
 
     def on_message(self, part: Part, kind: Kind, handler: object) -> None:
-        self.handlers[part, kind] = handler
+        assert (part, kind) == (Part.STORAGE, Kind.SPACE)
+        self.report_space = handler
 
     def add(self, *asked: object) -> None:
         self.asked.append(asked)
@@ -29,15 +29,13 @@ class RingOfStorage:
 def test_a_write_beyond_the_quota_is_rejected_after_the_alarm() -> None:
     ring = RingOfStorage()
     quota = Quota(cast(Ring, ring))
-    learn = ring.handlers[Part.STORAGE, Kind.SPACE]
-    assert callable(learn)
     told: list[object] = []
 
     def refuses(cost_bytes: int) -> bool:
         return quota.refuses(cost_bytes, lambda *outcome: told.append(outcome), None)
 
     assert not refuses(10**12)
-    learn(SPACE.pack(1000))
+    ring.report_space(SPACE.pack(1000))
     assert quota.is_near
     assert not refuses(999)
     assert not refuses(0)
@@ -58,7 +56,5 @@ def test_a_write_beyond_the_quota_is_rejected_after_the_alarm() -> None:
 def test_costs_are_checked_only_close_to_the_quota(left: int, near: bool) -> None:
     ring = RingOfStorage()
     quota = Quota(cast(Ring, ring))
-    learn = ring.handlers[Part.STORAGE, Kind.SPACE]
-    assert callable(learn)
-    learn(SPACE.pack(left))
+    ring.report_space(SPACE.pack(left))
     assert near is quota.is_near

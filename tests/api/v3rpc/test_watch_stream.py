@@ -31,6 +31,10 @@ def fields(response: rpc_pb2.WatchResponse) -> dict[str, object]:
     return {descriptor.name: value for descriptor, value in response.ListFields() if descriptor.name != "header"}
 
 
+def refusal(reason: str) -> dict[str, object]:
+    return {"watch_id": -1, "created": True, "canceled": True, "cancel_reason": reason}
+
+
 def test_ids_are_counted_from_zero_and_skip_those_in_use(world: WatchWorld, client: Client) -> None:
     client.create(b"a")
     client.create(b"b", watch_id=1)
@@ -75,12 +79,7 @@ def test_an_id_in_use_is_refused_and_the_stream_goes_on(world: WatchWorld, clien
     client.create(b"b", watch_id=7)
     world.run()
     put(world, b"a", b"b")
-    assert fields(client.responses[1]) == {
-        "watch_id": -1,
-        "created": True,
-        "canceled": True,
-        "cancel_reason": "mvcc: duplicate watch ID provided on the WatchStream",
-    }
+    assert fields(client.responses[1]) == refusal("mvcc: duplicate watch ID provided on the WatchStream")
     assert [event.kv.key for event in client.events(7)] == [b"a"]
 
 
@@ -95,12 +94,7 @@ def test_an_id_in_use_is_refused_and_the_stream_goes_on(world: WatchWorld, clien
 def test_an_impossible_watcher_is_rejected(world, client, key, range_end, start_revision, reason):
     client.create(key, range_end, start_revision=start_revision)
     world.run()
-    assert fields(client.responses[0]) == {
-        "watch_id": -1,
-        "created": True,
-        "canceled": True,
-        "cancel_reason": reason,
-    }
+    assert fields(client.responses[0]) == refusal(reason)
 
 
 def test_a_caller_without_permission_gets_a_text(world: WatchWorld) -> None:

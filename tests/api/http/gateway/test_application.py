@@ -40,8 +40,7 @@ def test_a_put_is_answered_as_etcd_answers_it() -> None:
     assert answer.headers["grpc-metadata-content-type"] == "application/grpc"
 
 
-def test_a_put_key_is_found_by_range() -> None:
-    calls = FakeCalls()
+def test_a_put_key_is_found_by_range(calls: FakeCalls) -> None:
     post(gateway(calls), "/v3/kv/put", json={"key": "Zm9v", "value": "YmFy"})
     answer = post(gateway(calls), "/v3/kv/range", json={"key": "Zm9v"}).json()
     assert answer["kvs"] == [
@@ -50,16 +49,10 @@ def test_a_put_key_is_found_by_range() -> None:
     assert answer["count"] == "1"
 
 
-def test_a_txn_carries_oneof_members_by_their_field_names() -> None:
-    calls = FakeCalls()
-    answer = post(
-        gateway(calls),
-        "/v3/kv/txn",
-        json={
-            "compare": [{"target": "MOD", "key": "Zm9v", "mod_revision": "0"}],
-            "success": [{"requestPut": {"key": "Zm9v", "value": "YmFy"}}],
-        },
-    ).json()
+def test_a_txn_carries_oneof_members_by_their_field_names(calls: FakeCalls) -> None:
+    compare = {"target": "MOD", "key": "Zm9v", "mod_revision": "0"}
+    txn = {"compare": [compare], "success": [{"requestPut": {"key": "Zm9v", "value": "YmFy"}}]}
+    answer = post(gateway(calls), "/v3/kv/txn", json=txn).json()
     assert answer["succeeded"] is True
     assert "response_put" in answer["responses"][0]
 
@@ -69,8 +62,7 @@ def test_an_empty_body_is_an_empty_request() -> None:
 
 
 @pytest.mark.parametrize("path", sorted(path for path, route in ROUTES.items() if route.is_unary))
-def test_every_path_calls_its_method(path: str) -> None:
-    calls = FakeCalls()
+def test_every_path_calls_its_method(calls: FakeCalls, path: str) -> None:
     post(gateway(calls), path, json={"lease": "1"})
     assert PATHS[path] == calls.seen[0][0]
 
@@ -127,22 +119,19 @@ def test_a_bad_body_is_an_invalid_argument(body: bytes) -> None:
         (errors.LEADER_KEY_MISSING, 500),
     ],
 )
-def test_an_error_has_the_status_of_its_code(error: errors.EtcdError, status: int) -> None:
-    calls = FakeCalls()
+def test_an_error_has_the_status_of_its_code(calls: FakeCalls, error: errors.EtcdError, status: int) -> None:
     calls.fail["/etcdserverpb.KV/Put"] = error
     expect_error(post(gateway(calls), "/v3/kv/put"), status, error.code, error.text)
 
 
-def test_an_unauthenticated_call_says_so_in_a_header() -> None:
-    calls = FakeCalls()
+def test_an_unauthenticated_call_says_so_in_a_header(calls: FakeCalls) -> None:
     calls.fail["/etcdserverpb.KV/Put"] = errors.INVALID_AUTH_TOKEN
     answer = post(gateway(calls), "/v3/kv/put")
     expect_error(answer, 401, 16, "etcdserver: invalid auth token")
     assert answer.headers["www-authenticate"] == "etcdserver: invalid auth token"
 
 
-def test_headers_become_metadata_and_a_time_limit() -> None:
-    calls = FakeCalls()
+def test_headers_become_metadata_and_a_time_limit(calls: FakeCalls) -> None:
     headers = {"Authorization": "Bearer abc.7", "Grpc-Metadata-HasLeader": "true", "Grpc-Timeout": "1500m"}
     post(gateway(calls), "/v3/kv/put", headers=headers)
     assert calls.seen == [("/etcdserverpb.KV/Put", {"authorization": "Bearer abc.7", "hasleader": "true"}, 1.5)]
@@ -181,8 +170,7 @@ def test_a_message_above_the_limit_is_refused() -> None:
     assert (answer.status_code, answer.json()["code"]) == (429, 8)
 
 
-async def test_a_request_with_an_incomplete_body_calls_nothing() -> None:
-    calls = FakeCalls()
+async def test_a_request_with_an_incomplete_body_calls_nothing(calls: FakeCalls) -> None:
     exchange = Exchange(gateway(calls), "/v3/kv/put")
     exchange.send(b'{"key":')
     exchange.disconnect()
@@ -191,8 +179,7 @@ async def test_a_request_with_an_incomplete_body_calls_nothing() -> None:
     assert calls.seen == []
 
 
-async def test_a_waiting_lock_is_cancelled_with_its_client() -> None:
-    calls = FakeCalls()
+async def test_a_waiting_lock_is_cancelled_with_its_client(calls: FakeCalls) -> None:
     calls.wait.add("/v3lockpb.Lock/Lock")
     exchange = Exchange(gateway(calls), "/v3/lock/lock")
     exchange.send(b'{"name":"Zm9v"}', more=False)
@@ -202,14 +189,12 @@ async def test_a_waiting_lock_is_cancelled_with_its_client() -> None:
     assert calls.cancelled == ["/v3lockpb.Lock/Lock"]
 
 
-def test_a_lock_that_fails_is_answered() -> None:
-    calls = FakeCalls()
+def test_a_lock_that_fails_is_answered(calls: FakeCalls) -> None:
     calls.fail["/v3lockpb.Lock/Lock"] = errors.SESSION_EXPIRED
     expect_error(post(gateway(calls), "/v3/lock/lock"), 500, 2, "mutex: session is expired")
 
 
-def test_a_large_response_in_pieces_is_complete() -> None:
-    calls = FakeCalls()
+def test_a_large_response_in_pieces_is_complete(calls: FakeCalls) -> None:
     for number in range(300):
         key = base64.b64encode(b"%03d" % number).decode()
         post(gateway(calls), "/v3/kv/put", json={"key": key, "value": "AAAA" * 300})

@@ -1,6 +1,5 @@
 """The gateway over WebSocket: frames in, frames out, token by subprotocol."""
 
-import asyncio
 import json
 from typing import Any
 
@@ -8,24 +7,21 @@ import pytest
 
 from harness.deadlines import until
 from harness.fakes.calls import FakeCalls
-from quorate.api.http.asgi import Message
 from quorate.api.http.front import Front
 from quorate.api.http.gateway.application import Gateway
 from quorate.proto import rpc_pb2
 from quorate.wire import errors
-from tests.api.exchange import within
+from tests.api.exchange import Conversation
 
 
-class Socket:
+class Socket(Conversation):
     """One WebSocket connection to the front door."""
 
     def __init__(self, calls: FakeCalls, path: str, **scope: Any) -> None:
-        self._to_app: asyncio.Queue[Message] = asyncio.Queue()
-        self._from_app: asyncio.Queue[Message] = asyncio.Queue()
         api = Front(Gateway(calls, 1000), pages, host_whitelist=["localhost"])
         full = {"type": "websocket", "path": path, "scheme": "ws", "headers": [(b"host", b"localhost:2379")], **scope}
+        super().__init__(api, full)
         self._to_app.put_nowait({"type": "websocket.connect"})
-        self._task = asyncio.ensure_future(api(full, self._to_app.get, self._from_app.put))
 
     def send(self, text: str) -> None:
         self._to_app.put_nowait({"type": "websocket.receive", "text": text})
@@ -33,20 +29,9 @@ class Socket:
     def disconnect(self) -> None:
         self._to_app.put_nowait({"type": "websocket.disconnect", "code": 1000})
 
-    async def next(self) -> Message:
-        return await within(self._from_app.get())
-
-    async def end(self) -> None:
-        await within(self._task)
-
 
 async def pages(*_: object) -> None:
     raise AssertionError("no page takes a WebSocket")
-
-
-@pytest.fixture
-def calls() -> FakeCalls:
-    return FakeCalls()
 
 
 async def test_frames_are_requests_and_lines_are_frames(calls: FakeCalls) -> None:

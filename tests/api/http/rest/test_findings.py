@@ -32,12 +32,8 @@ def test_problems_have_the_media_type_of_rfc_9457_when_asked_for(pages: Pages) -
     answer = pages.get("/v1/keys/a", headers={"Accept": "application/problem+json"})
     assert answer.headers["content-type"] == "application/problem+json"
     body = answer.json()
-    assert (body["type"], body["status"], body["detail"], body["code"]) == (
-        "tag:quorate,2026:no-leader",
-        503,
-        errors.NO_LEADER.text,
-        14,
-    )
+    assert (body["type"], body["detail"]) == ("tag:quorate,2026:no-leader", errors.NO_LEADER.text)
+    assert (body["status"], body["code"]) == (503, 14)
 
 
 def test_a_token_that_came_encrypted_is_not_passed_on_in_plain_text() -> None:

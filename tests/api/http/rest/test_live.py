@@ -3,7 +3,6 @@
 import json
 import threading
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -12,19 +11,16 @@ import httpx
 import pytest
 
 from harness.deadlines import wait_until
-from harness.nodes.cluster import kill_service, quorate_cluster, wait_restarted
+from harness.nodes.cluster import kill_service, quorate_cluster, single_node, wait_restarted
 from harness.nodes.servers import Node
 
 
-@dataclass
 class Rest:
     """One member and a client for it."""
 
-    node: Node
-    client: httpx.Client = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.client = httpx.Client(base_url=f"http://{self.node.endpoint}/v1", timeout=30)
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.client = httpx.Client(base_url=f"http://{node.endpoint}/v1", timeout=30)
 
     def get(self, path: str, **params: Any) -> dict[str, Any]:
         answer = self.client.get(path, params=params)
@@ -32,24 +28,28 @@ class Rest:
         return answer.json()
 
     def put(self, key: str, value: str) -> int:
-        answer = self.client.put(f"/keys/{key}", content=value)
-        return answer.json()["mod_revision"]
+        return self.client.put(f"/keys/{key}", content=value).json()["mod_revision"]
+
+    def tree(self, **params: Any) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+        """The children on all pages of a tree, and the last page."""
+        children, page = [], {"next": ""}
+        while (cursor := page.get("next")) is not None:
+            page = self.get("/tree", cursor=cursor, **params)
+            children += page["children"]
+        return children, page
 
 
 @pytest.fixture(scope="module")
 def rest() -> Iterator[Rest]:
-    with quorate_cluster(1, "--record-changes") as cluster:
-        yield Rest(cluster.nodes[0])
+    with single_node("--record-changes") as node:
+        yield Rest(node)
 
 
 def test_a_tree_page_goes_on_where_the_last_one_ended(rest: Rest) -> None:
     for number in range(30):
         rest.put(f"pages/{number:02}/x", "1")
-    found, cursor = [], ""
-    while cursor is not None:
-        page = rest.get("/tree", prefix="pages/", limit=7, cursor=cursor)
-        found += [child["name"] for child in page["children"]]
-        cursor = page.get("next")
+    children, page = rest.tree(prefix="pages/", limit=7)
+    found = [child["name"] for child in children]
     assert found == [f"{number:02}/x" for number in range(30)] or found == [f"{number:02}/" for number in range(30)]
     assert page["total"] == 30
 
@@ -59,12 +59,8 @@ def test_a_tree_of_a_past_revision_has_the_keys_of_that_time(rest: Rest) -> None
         then = rest.put(f"past/{name}", "1")
     rest.client.delete("/keys", params={"prefix": "past/a/"})
     rest.put("past/new", "1")
-    children, cursor = [], ""
-    while cursor is not None:
-        page = rest.get("/tree", prefix="past/", revision=then, limit=2, cursor=cursor)
-        children += [(child["name"], child["keys"]) for child in page["children"]]
-        cursor = page.get("next")
-    assert children == [("a/", 2), ("b/", 1), ("c", 1)]
+    children, page = rest.tree(prefix="past/", revision=then, limit=2)
+    assert [(child["name"], child["keys"]) for child in children] == [("a/", 2), ("b/", 1), ("c", 1)]
     assert (page["total"], page["revision"], page["partial"]) == (4, then, False)
     assert rest.client.get("/tree", params={"revision": then + 1000}).json()["type"].endswith(":future-rev")
     assert rest.client.get("/tree", params={"revision": then, "deleted": True}).status_code == 400
@@ -256,12 +252,8 @@ def test_each_process_can_be_profiled(rest: Rest) -> None:
     wait_restarted(rest.node, "watch", pid)
     wait_until(lambda: all(each["running"] for each in rest.client.get("/processes").json()), "all processes answer")
     found = {each["name"]: each for each in rest.client.get("/processes").json()}
-    assert {name: each["restarts"] for name, each in found.items()} == {
-        "api": 0,
-        "consensus": 0,
-        "storage": 0,
-        "watch": 1,
-    }
+    restarts = {name: each["restarts"] for name, each in found.items()}
+    assert restarts == {"api": 0, "consensus": 0, "storage": 0, "watch": 1}
     is_over = threading.Event()
 
     def write() -> None:
@@ -306,12 +298,8 @@ def test_each_user_sees_what_the_same_user_sees_over_grpc() -> None:
         token = rest.client.post("/session", json={"name": "alice", "password": "a"}).json()["token"]
         rest.client.headers["Authorization"] = token
         me = rest.get("/me")
-        assert (me["name"], me["root"], me["reads"], me["writes"]) == (
-            "alice",
-            False,
-            [{"key": "app/", "prefix": True, "open": False}],
-            [],
-        )
+        assert (me["name"], me["root"], me["writes"]) == ("alice", False, [])
+        assert me["reads"] == [{"key": "app/", "prefix": True, "open": False}]
         tree = rest.get("/tree")
         assert ([child["path"] for child in tree["children"]], tree["partial"], tree["total"]) == (["app/"], True, 2)
         past = rest.get("/tree", revision=tree["revision"])

@@ -4,6 +4,7 @@ import http.client
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import product
 from random import Random
 from urllib.parse import quote
@@ -81,24 +82,19 @@ class GuardedNode:
         return self.root.put("/v1/keys/", params={"key": key}, content=value).json()["mod_revision"]
 
     def put_all(self, keys, value="1"):
-        return self.root.post("/v1/txn", json={"then": [{"put": key, "value": value} for key in keys]}).json()[
-            "revision"
-        ]
+        puts = [{"put": key, "value": value} for key in keys]
+        return self.root.post("/v1/txn", json={"then": puts}).json()["revision"]
 
     def value(self, key):
         return self.root.get("/v1/keys/", params={"key": key}).json().get("value")
 
     def raw(self, method, target, body=b"", headers=()):
         """Status and body of a request whose target no library has normalised."""
-        connection = http.client.HTTPConnection(self.node.endpoint, timeout=30)
-        try:
-            connection.request(
-                method, target, body, {"Authorization": self.root.headers["Authorization"], **dict(headers)}
-            )
+        with closing(http.client.HTTPConnection(self.node.endpoint, timeout=30)) as connection:
+            headers = {"Authorization": self.root.headers["Authorization"], **dict(headers)}
+            connection.request(method, target, body, headers)
             answer = connection.getresponse()
             return answer.status, answer.read()
-        finally:
-            connection.close()
 
 
 @pytest.fixture(scope="module")
@@ -355,9 +351,8 @@ def test_a_null_or_missing_field_never_widens_a_request(member):
     "more", [{"prefix": True, "end": "b"}, {"open": True, "end": "b"}, {"key_base64": "YQ=="}, {"end": "A"}]
 )
 def test_an_ambiguous_permission_makes_no_role(member, more):
-    assert (
-        member.root.post("/v1/roles", json={"name": "wide", "permissions": [{"key": "a", **more}]}).status_code == 400
-    )
+    role = {"name": "wide", "permissions": [{"key": "a", **more}]}
+    assert member.root.post("/v1/roles", json=role).status_code == 400
     assert "wide" not in [role["name"] for role in member.root.get("/v1/roles").json()]
 
 
@@ -464,11 +459,8 @@ def test_an_outdated_preview_changes_nothing(member, meanwhile):
     previewed = member.root.post("/v1/undo", json={**wanted, "dry_run": True}).json()["revision"]
     member.put(meanwhile, "unseen")
     refused = member.root.post("/v1/undo", json={**wanted, "previewed": previewed})
-    assert (refused.status_code, refused.json()["changed"], member.value(meanwhile)) == (
-        409,
-        [{"key": meanwhile}],
-        "unseen",
-    )
+    assert (refused.status_code, refused.json()["changed"]) == (409, [{"key": meanwhile}])
+    assert member.value(meanwhile) == "unseen"
     previewed = member.root.post("/v1/undo", json={**wanted, "dry_run": True}).json()["revision"]
     member.put("elsewhere")
     assert member.root.post("/v1/undo", json={**wanted, "previewed": previewed}).status_code == 200
@@ -482,12 +474,8 @@ def test_half_of_a_transaction_is_undone_only_after_its_preview(member):
     assert (kind(member.alice.post("/v1/undo", json=wanted)), member.value("app/u2")) == ((403, "partial"), "1")
     preview = member.alice.post("/v1/undo", json={**wanted, "dry_run": True}).json()
     undone = member.alice.post("/v1/undo", json={**wanted, "previewed": preview["revision"]}).json()
-    assert (preview["partial"], undone["partial"], member.value("app/u2"), member.value("bank/u2")) == (
-        True,
-        True,
-        None,
-        "1",
-    )
+    assert (preview["partial"], undone["partial"]) == (True, True)
+    assert (member.value("app/u2"), member.value("bank/u2")) == (None, "1")
 
 
 def test_an_undo_in_several_transactions_does_not_begin_if_it_cannot_end(member):

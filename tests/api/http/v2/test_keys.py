@@ -4,7 +4,6 @@ The store is the real one. It begins at index 3, and its clock stands at 2023-11
 lines that are indented further.
 """
 
-import asyncio
 from typing import cast
 
 import httpx
@@ -16,7 +15,7 @@ from quorate.api.http.v2.access import V2Access
 from quorate.api.http.v2.keys import KeysApp
 from quorate.api.http.v2.paths import V2Api
 from quorate.api.http.v2.store_client import V2Store
-from tests.api.exchange import BASE_URL, within
+from tests.api.exchange import BASE_URL, Conversation
 
 SESSIONS = {
     "a key is set, read and deleted": """
@@ -177,33 +176,25 @@ class Site:
         headers = {"content-type": "application/x-www-form-urlencoded"} if form else {}
         return await self.client.request(method, f"/v2/keys{path}", content="".join(form), headers=headers)
 
-    def wait(self, query: str) -> "Waiting":
-        return Waiting(self, query)
+
+class Waiting(Conversation):
+    """A GET that waits for events."""
+
+    head: Message
+
+    async def line(self) -> str:
+        """The next line of the body, empty at the end."""
+        return (await self.next())["body"].decode()
 
 
-class Waiting:
-    """A GET that waits for events. `head` is the first message; `next` returns the next line, empty at the end."""
-
-    def __init__(self, site: Site, query: str) -> None:
-        path, _, parameters = query.partition("?")
-        self._sent: asyncio.Queue[Message] = asyncio.Queue()
-        self._received: asyncio.Queue[Message] = asyncio.Queue()
-        raw = f"/v2/keys{path}".encode()
-        scope = {"type": "http", "method": "GET", "path": raw.decode(), "raw_path": raw, "headers": []}
-        scope["query_string"] = f"wait=true&{parameters}".encode()
-        self.task = asyncio.ensure_future(site.app(scope, self._received.get, self._sent.put))
-
-    async def head(self) -> Message:
-        message = await within(self._sent.get())
-        assert (await within(self._sent.get()))["body"] == b""
-        return message
-
-    async def next(self) -> str:
-        message = await within(self._sent.get())
-        return str(message["body"].decode())
-
-    def leave(self) -> None:
-        self._received.put_nowait({"type": "http.disconnect"})
+async def wait(site: Site, query: str) -> Waiting:
+    """Start a wait, and read the head of its answer."""
+    path, _, parameters = f"/v2/keys{query}".partition("?")
+    scope = {"type": "http", "method": "GET", "path": path, "raw_path": path.encode(), "headers": []}
+    waiting = Waiting(site.app, scope | {"query_string": f"wait=true&{parameters}".encode()})
+    waiting.head = await waiting.next()
+    assert await waiting.line() == ""
+    return waiting
 
 
 @pytest.fixture
@@ -229,23 +220,21 @@ async def test_the_headers_tell_the_indexes(site: Site) -> None:
 
 
 async def test_a_client_waits_for_the_next_event_and_is_told_the_index_at_once(site: Site) -> None:
-    waiting = site.wait("/d?recursive=true")
-    head = await waiting.head()
-    assert (b"x-etcd-index", b"3") in head["headers"]
+    waiting = await wait(site, "/d?recursive=true")
+    assert (b"x-etcd-index", b"3") in waiting.head["headers"]
     await site.ask("PUT /other value=1")
     await site.ask("PUT /d/e value=1")
     expected = '{"action":"set","node":{"key":"/d/e","value":"1","modifiedIndex":5,"createdIndex":5}}\n'
-    assert expected == await waiting.next()
-    assert await waiting.next() == ""
-    await within(waiting.task)
+    assert expected == await waiting.line()
+    assert await waiting.line() == ""
+    await waiting.end()
 
 
 async def test_an_event_that_has_been_is_answered_from_history_until_it_is_cleared(site: Site) -> None:
     for number in range(3):
         await site.ask(f"PUT /a value={number}")
-    waiting = site.wait("/a?waitIndex=5")
-    await waiting.head()
-    assert '"value":"1"' in await waiting.next()
+    waiting = await wait(site, "/a?waitIndex=5")
+    assert '"value":"1"' in await waiting.line()
     for number in range(1000):
         await site.ask(f"PUT /b value={number}")
     refused = await site.ask("GET /a?wait=true&waitIndex=5")
@@ -255,42 +244,38 @@ async def test_an_event_that_has_been_is_answered_from_history_until_it_is_clear
 
 async def test_a_stream_goes_on_and_skips_nothing(site: Site) -> None:
     await site.ask("PUT /a value=0")
-    waiting = site.wait("/a?stream=true&waitIndex=4")
-    await waiting.head()
+    waiting = await wait(site, "/a?stream=true&waitIndex=4")
     for number in range(1, 4):
         await site.ask(f"PUT /a value={number}")
     for number in range(4):
-        assert f'"value":"{number}"' in await waiting.next()
-    waiting.leave()
-    await within(waiting.task)
+        assert f'"value":"{number}"' in await waiting.line()
+    waiting.disconnect()
+    await waiting.end()
 
 
 async def test_an_expired_key_is_told_to_those_who_wait_in_its_directory(site: Site) -> None:
     await site.ask("PUT /d value=&dir=true&ttl=5")
     await site.ask("PUT /d/e value=x")
-    waiting = site.wait("/d/e")
-    await waiting.head()
+    waiting = await wait(site, "/d/e")
     site.store.now_ns += 5_000_000_000
     site.store.expire()
-    assert (await waiting.next()).startswith('{"action":"expire","node":{"key":"/d","dir":true,"modifiedIndex":6,')
+    assert (await waiting.line()).startswith('{"action":"expire","node":{"key":"/d","dir":true,"modifiedIndex":6,')
     assert (await site.ask("GET /d")).status_code == 404
 
 
 async def test_a_refresh_wakes_nobody(site: Site) -> None:
     await site.ask("PUT /a value=x&ttl=5")
-    waiting = site.wait("/a")
-    await waiting.head()
+    waiting = await wait(site, "/a")
     await site.ask("PUT /a?refresh=true ttl=9")
     await site.ask("PUT /a value=y")
-    assert '"value":"y"' in await waiting.next()
+    assert '"value":"y"' in await waiting.line()
 
 
 async def test_a_worker_that_stops_ends_the_waits(site: Site) -> None:
-    waiting = site.wait("/a")
-    await waiting.head()
+    waiting = await wait(site, "/a")
     site.store.is_stopping.set()
-    assert await waiting.next() == ""
-    await within(waiting.task)
+    assert await waiting.line() == ""
+    await waiting.end()
 
 
 async def test_an_unclean_path_is_redirected(site: Site) -> None:
