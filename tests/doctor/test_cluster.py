@@ -63,6 +63,7 @@ def without_login(one: MemberAnswers) -> MemberAnswers:
 
 
 DOWN = {"connected": False}
+UNSTARTED = DOWN | {"name": "", "client_urls": [], "learner": True}
 TWO = report(1), report(2)
 LEARNER = [own("note", "learner", member="m3")]
 CERTIFICATE = 'quorate_certificate_days_left{file="/certs/m3.pem",side="peer"} %s\n'
@@ -71,17 +72,7 @@ CASES = [
     (TWO, ["warning unexamined"]),
     ([report(1, DOWN), report(2)], ["warning unexamined"]),
     ([report(1, DOWN), report(2, DOWN)], ["warning silent"]),
-    (
-        [
-            report(
-                n,
-                DOWN | {"name": "", "client_urls": [], "learner": True},
-                findings=[own("note", "learner", member="a3")],
-            )
-            for n in (1, 2)
-        ],
-        ["warning unstarted"],
-    ),
+    ([report(n, UNSTARTED, findings=[own("note", "learner", member="a3")]) for n in (1, 2)], ["warning unstarted"]),
     ([report(n, {"learner": True}, findings=LEARNER) for n in (1, 2, 3)], ["good well", "note learner"]),
     ([report(n, {"learner": True, "unreachable": True}, findings=LEARNER) for n in (1, 2, 3)], ["warning peer-url"]),
     ([report(1), report(2, DOWN), report(3)], ["warning unreached"]),  # the leader reaches all
@@ -219,11 +210,8 @@ def about_space(kind: str, in_use: int, sums: dict[str, Any] | None) -> Finding:
 @pytest.mark.parametrize(("in_use", "sums", "cause"), SPACES)
 def test_history_is_dropped_only_if_it_holds_the_space(kind: str, in_use: int, sums: Any, cause: str) -> None:
     advice = about_space(kind, in_use, sums)
-    assert (kind, cause, cause == "history") == (
-        advice.type,
-        advice.facts["cause"],
-        " compaction " in str(advice.commands),
-    )
+    assert (kind, cause) == (advice.type, advice.facts["cause"])
+    assert (cause == "history") == (" compaction " in str(advice.commands))
 
 
 @pytest.mark.parametrize("in_use", [50, 95])
