@@ -84,7 +84,7 @@ def leave(conf: ConfState) -> ConfState:
     return ConfState(conf.voters, (), conf.learners)
 
 
-class ConfHistory:
+class Configurations:
     """The configurations of the log that may still be needed: the one in force, and those before it in case of a
     truncation.
     """

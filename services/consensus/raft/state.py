@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from quorate.consensus.raft import confchange
-from quorate.consensus.raft.confchange import ConfHistory
+from quorate.consensus.raft.confchange import Configurations
 from quorate.consensus.raft.durability import Durability
 from quorate.consensus.raft.log import ALL_BYTES, RaftLog
 from quorate.consensus.raft.messages import (
@@ -96,7 +96,7 @@ class RaftState:
         self.id = config.id
         self.dice = dice
         self.log = log
-        self.confs = ConfHistory(conf, log.cached_index)
+        self.confs = Configurations(conf, log.cached_index)
         self.durability = Durability(hard_state.term, hard_state.vote, log.last_index)
 
         self.term = hard_state.term
@@ -299,7 +299,7 @@ class RaftState:
         assert snapshot.index > self.commit_index
         self.log.restore(snapshot.index, snapshot.term)
         self.durability.restore(snapshot.index)
-        self.confs = ConfHistory(snapshot.conf_state, snapshot.index)
+        self.confs = Configurations(snapshot.conf_state, snapshot.index)
         self.conf_changed = True
         self.commit_index = self.delivered_index = snapshot.index
         self.delivered.clear()

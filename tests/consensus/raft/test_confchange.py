@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.raft.confchange import ConfHistory, decode, encode, enter, leave
+from quorate.consensus.raft.confchange import Configurations, decode, encode, enter, leave
 from quorate.consensus.raft.messages import ConfChange, ConfChangeKind, ConfState, Refusal
 from quorate.consensus.raft.quorum import VoteResult, agreed_value, vote_result
 from tests.consensus.raft.cores import THREE
@@ -63,7 +63,7 @@ def test_empty_changes_and_the_last_voter_are_refused(changes: list[ConfChange])
 
 
 def test_history_falls_back_when_the_log_is_truncated() -> None:
-    history = ConfHistory(THREE, 5)
+    history = Configurations(THREE, 5)
     four = ConfState((1, 2, 3, 4))
     history.append(8, four)
     assert not history.maybe_truncate(9)
@@ -73,7 +73,7 @@ def test_history_falls_back_when_the_log_is_truncated() -> None:
 
 
 def test_compaction_keeps_the_configuration_in_force() -> None:
-    history = ConfHistory(THREE, 0)
+    history = Configurations(THREE, 0)
     four = ConfState((1, 2, 3, 4))
     history.append(8, four)
     history.compact(9)
