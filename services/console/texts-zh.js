@@ -73,7 +73,7 @@ export const zh = {
   "advice.no-leader": "没有领导者，无法写入：{voters} 个投票成员中有 {running} 个应答；请检查对等端口和日志",
   "advice.no-majority": "没有领导者，无法写入：{voters} 个投票成员中有 {running} 个应答，至少需要 {needed} 个。请启动其他成员。只有在它们永久丢失时，才停止所有幸存成员并执行恢复；{newest} 的修订版本最高，为 {revision}",
   "advice.no-majority.compare": "没有领导者，无法写入：{voters} 个投票成员中有 {running} 个应答，至少需要 {needed} 个。请启动其他成员。只有在它们永久丢失时，才停止所有幸存成员并执行恢复；{newest} 的修订版本最高，为 {revision}。备份可能更新：请先列出备份，若更新则从备份还原",
-  "advice.no-majority.database": "没有领导者，无法写入：{voters} 个投票成员中有 {running} 个应答，至少需要 {needed} 个。请启动其他成员。只有在它们永久丢失时，才停止所有幸存成员并进行比较：{healing} 正在自愈，但其数据库的修订版本为 {healing_revision}，而 {newest} 只有 {revision}。recover 会说明该数据库是否属于本集群，以及如何保留其中的写入",
+  "advice.no-majority.database": "没有领导者，无法写入：{voters} 个投票成员中有 {running} 个应答，至少需要 {needed} 个。请启动其他成员。只有在它们永久丢失时，才停止所有幸存成员并进行比较：{healing} 正在自愈，但其数据库的修订版本为 {healing_revision}，而 {newest} 只有 {revision}。该数据库可能属于先前的集群；如果不是，recover 会说明如何保留它",
   "advice.no-majority.restore": "没有领导者，无法写入：{voters} 个投票成员中有 {running} 个应答，至少需要 {needed} 个。请启动其他成员。只有在它们永久丢失时，才停止所有幸存成员并从备份还原：备份的修订版本为 {backup_revision}，而 {newest} 只有 {revision}，执行 recover 会多丢失 {lost} 个修订版本",
   "advice.no-majority.unasked": "{member} 不知道领导者，只能连接 {voters} 个投票成员中的 {running} 个。无法询问其他成员，它们可能仍在服务：请把所有成员交给 quoratectl doctor --endpoints",
   "advice.no-space.free": "NOSPACE 告警正在拒绝写入，数据本身未超出配额，无需丢弃历史：请整理碎片",

@@ -99,7 +99,7 @@ def _losses(report: MemberAnswers) -> set[str]:
 def _without_majority(survey: Survey, text: str, facts: Facts) -> Finding:
     """The way that loses least: the newest survivor, or the backup if it is newer.
 
-    The database of a healing member may be the newest state or another cluster's. Only `recover` can tell.
+    The database of a healing member may be the newest state or another cluster's. Its revision cannot tell.
     """
     newest = max(survey.reports, key=lambda report: (not _losses(report), int(report.status["revision"])))
     name, revision = survey.name(newest), newest.status["revision"]
@@ -111,7 +111,7 @@ def _without_majority(survey: Survey, text: str, facts: Facts) -> Finding:
         facts |= {"cause": "database", "healing": survey.name(highest), "healing_revision": highest.status["revision"]}
         text += (
             f" compare them: {facts['healing']} is healing, but its database has revision {facts['healing_revision']} "
-            f"and {name} only {revision}. `recover` says whether it is this cluster's, and how to keep its writes"
+            f"and {name} only {revision}. It may be an earlier cluster's; if not, `recover` says how to keep it"
         )
         return Finding("bad", "no-majority", text, facts, commands)
     if source is not None and saved > revision:

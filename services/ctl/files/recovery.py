@@ -81,37 +81,44 @@ def _inspect(config: Config, locks: ExitStack) -> Survivor:
 def _misfit(config: Config, survivor: Survivor) -> str:
     """Why the log does not continue the database, and what to do instead. Empty if nothing speaks against a start.
 
-    A whole log replaces any database that is not ahead of it. Some faults show only at the start.
+    A whole log replaces any database that is not ahead of it. Some faults show only at the start. A refused survivor
+    may be the newest, so each refusal says how new it is, and how to keep its writes.
     """
     from quorate.consensus.peers.snapshot_transfer import received_path
-    from quorate.storage.backup.changes import ChangeSource, Unreadable, Watermarks, marks_of
+    from quorate.storage.backup.changes import ChangeSource, Unreadable
+    from quorate.storage.db import schema
     from quorate.storage.machine import lineage
 
-    path, (_, last_index), is_log_whole = config.database_path, survivor.position, not survivor.base_index
-    leave_out = f"leave {config.data_dir} out, and keep its files. If no other survivor is left, {RESTORE_BACKUP}"
-    marks, origin = Watermarks(0, 0, 0), Lineage()
+    path, (last_term, last_index), is_log_whole = config.database_path, survivor.position, not survivor.base_index
+    log_end = f"log ends at term {last_term}, index {last_index}"
+    as_new = "as new (a higher term, or this term and an index as high)"
+    aside = f"move {path}* aside"
+    borrow = (
+        f"Its {log_end}. Leave it out only if another survivor is {as_new}. Otherwise {aside}, copy those files from "
+        f"another stopped survivor, and repeat this command. If none fits, keep all files and {RESTORE_BACKUP}"
+    )
+    index, term, revision, origin = 0, 0, 0, Lineage()
     if received_path(path.parent, survivor.snapshot_index).exists():  # the start installs it
         return ""
     try:
         if path.exists():
             with closing(ChangeSource(path)) as source, source.transaction() as connection:
-                marks, origin = marks_of(connection), lineage.stored(connection)
+                (index, term, revision, *_), origin = schema.marks(connection), lineage.stored(connection)
     except Unreadable as error:
-        return "" if is_log_whole else f"its log needs its database ({error}): {leave_out}"
-    is_ahead = marks.applied_index > last_index
+        return "" if is_log_whole else f"its log needs its database ({error}). {borrow}"
+    replacement = f"Its {log_end} and is whole: {aside} and repeat this command" if is_log_whole else borrow
     if origin.is_foreign_to(survivor.membership.cluster_id):
-        foreign = f"its database belongs to the cluster {origin.cluster_id:x}"
-        if not is_log_whole:
-            return f"{foreign}: {leave_out}"
-        return f"{foreign}: move {path}* aside and repeat this command, as the log is whole" if is_ahead else ""
-    if is_ahead:
+        is_replaced = is_log_whole and index <= last_index
+        return "" if is_replaced else f"its database belongs to the cluster {origin.cluster_id:x}. {replacement}"
+    if index > last_index:  # the files cannot tell an old log from the database of a predecessor
         return (
-            f"its log ends at index {last_index}, before its database. {path} has revision {marks.revision} at index "
-            f"{marks.applied_index}. Keep another survivor only if its index is as high; otherwise {RESTORE_DATABASE}"
+            f"its database is ahead of its log: {path} has revision {revision} at term {term}, index {index}. "
+            "Find out which of two causes applies.\n"
+            f"If the log is an old copy, keep another survivor only if it is {as_new}; otherwise {RESTORE_DATABASE}.\n"
+            f"If the database is from an earlier cluster with the same flags, do not restore it. {replacement}"
         )
-    if marks.applied_index < survivor.base_index:
-        gap = f"its database is at index {marks.applied_index}, and its log begins after {survivor.base_index}"
-        return f"{gap}: {leave_out}"
+    if index < survivor.base_index:
+        return f"its database is at index {index}, and its log begins after {survivor.base_index}. {borrow}"
     return ""
 
 

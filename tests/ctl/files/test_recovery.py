@@ -1,5 +1,6 @@
 """`quorateutl recover` on the logs of stopped members."""
 
+import re
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
@@ -93,8 +94,9 @@ def test_a_refusal_changes_nothing(tmp_path: Path, ports: dict[str, socket.socke
         (9, False, 9, ""),
         (2, True, 0, ""),
         (5, True, 0, "aside and repeat this command"),
-        (9, True, 9, "belongs to the cluster 1: leave"),
-        (5, False, 0, "has revision 6 at index 5. Keep another survivor only if its index is as high"),
+        (9, True, 9, "belongs to the cluster 1"),
+        (5, False, 0, "has revision 6 at term 3, index 5"),
+        (10, False, 9, "an earlier cluster with the same flags"),
         ("unreadable", False, 0, ""),
         ("unreadable", False, 9, "its log needs its database"),
         (8, False, 9, "at index 8, and its log begins after 9"),
@@ -122,4 +124,7 @@ def test_a_survivor_is_kept_only_if_its_log_continues_its_database(
             member.state.commit()
     status, output = recover(config.data_dir, "--keep=b")
     assert refusal in output
+    if refusal:  # it may be the newest survivor
+        assert re.search(rf"Its log ends at term \d, index {base_index or 4}\b.* aside.* repeat this command", output)
+        assert bool(base_index) == ("copy those files from another stopped survivor" in output)
     assert ((1, 3) if refusal else (0, 1)) == (status, state(tmp_path / "b")[0]), output
