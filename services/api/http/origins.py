@@ -25,6 +25,8 @@ from quorate.api.http.asgi import Scope
 GUARDED: Final = "/v1/"
 APIS: Final = ("v1/", "v2/", "v3/")
 READING: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+# A page can POST these to another origin without asking first.
+UNASKED_TYPES: Final = frozenset({"", "text/plain", "application/x-www-form-urlencoded", "multipart/form-data"})
 BROWSER: Final = b"Mozilla/"
 # Nobody can register names below these (RFC 6761, 6762, 8375; ICANN's .internal), or only Kubernetes assigns them.
 PRIVATE_SUFFIXES: Final = (".local", ".localhost", ".internal", ".home.arpa", ".test", ".svc", ".lan")
@@ -48,6 +50,12 @@ def _is_forwarded(scope: Scope) -> bool:
     """nginx adds no header by default, but it forwards with HTTP/1.0, which browsers and libraries no longer use."""
     headers = (name for name, _ in scope["headers"])
     return scope["http_version"] == "1.0" or any(name == b"via" or name.startswith(FORWARDED) for name in headers)
+
+
+def _is_unasked_post(method: str, headers: dict[bytes, str]) -> bool:
+    """Whether a page of another origin posts without a preflight, which a proxy that drops `Origin` could judge."""
+    kind = headers.get(b"content-type", "").partition(";")[0].strip().lower()
+    return method == "POST" and kind in UNASKED_TYPES and headers.get(b"sec-fetch-site") in ("cross-site", "same-site")
 
 
 def _is_same_origin(headers: dict[bytes, str]) -> bool:
@@ -83,6 +91,8 @@ class Guard:
             return f"the page of {origin} may not write here: add its origin to --cors if it is yours"
         if has_certificate and not _is_same_origin(headers):
             return "a page of another origin may not use your certificate: add its origin to --cors if it is yours"
+        if is_guarded and not origin and _is_unasked_post(scope["method"], headers):
+            return "a page of another origin may not write here: let the proxy pass Origin, and add it to --cors"
         if (origin or is_browser) and scope["scheme"] == "http" and not self._is_own(host):
             return f'"{host}" is no name of this member: add http://{host} to --cors if it is (DNS rebinding)'
         return ""

@@ -6,6 +6,7 @@ from tests.api.exchange import request
 from tests.api.http.test_front import front
 
 KEY = "/v1/keys/a"
+FORM = "application/x-www-form-urlencoded"
 PAGE = {"Origin": "http://evil.example"}
 BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64) Chrome/156"}
 
@@ -16,6 +17,13 @@ def test_a_page_of_another_origin_writes_nothing(method: str, origin: str) -> No
     answer = request(front(), method, KEY, headers={"Origin": origin})
     assert answer.status_code == 403
     assert "--cors" in answer.json()["message"]
+
+
+@pytest.mark.parametrize("site", ["cross-site", "same-site", "same-origin", "none"])
+@pytest.mark.parametrize("kind", ["", "Text/Plain; x=y", "multipart/form-data; boundary=a", FORM, "application/json"])
+def test_behind_a_proxy_that_drops_origin_another_page_needs_a_preflight(site: str, kind: str) -> None:
+    answer = request(front(), "POST", KEY, headers={"Sec-Fetch-Site": site} | ({"Content-Type": kind} if kind else {}))
+    assert (answer.status_code == 403) == (site.endswith("-site") and kind != "application/json"), answer.text
 
 
 def test_a_page_of_another_origin_reads_nothing() -> None:

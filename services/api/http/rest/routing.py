@@ -33,7 +33,7 @@ from quorate.wire.errors import CallFailed, Code
 
 FAILURES: Final[dict[int | str, dict[str, Any]]] = {"default": {"model": models.Problem, "description": FAILURE}}
 KEYS: Final = f"{GUARDED}keys/"
-_JSON_TYPE: Final = re.compile(r"application/([\w.-]+\+)?json\s*(;|$)", re.IGNORECASE)
+_JSON_TYPE: Final = re.compile(r"application/([\w.+-]+\+)?json\s*(;|$)", re.IGNORECASE)
 FORM: Final = b"application/x-www-form-urlencoded"  # the content type that `curl -d` sends
 ITEMS_MIN: Final = 5000  # of a JSON body; more if --max-txn-ops needs them
 ITEMS_PER_OPERATION: Final = 16  # a condition and an operation in each branch
