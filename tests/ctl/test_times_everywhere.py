@@ -51,7 +51,7 @@ def _no_member(monkeypatch: pytest.MonkeyPatch) -> None:
         raise Asked(text)
 
     monkeypatch.setattr(revisions, "at_time", at_time)
-    monkeypatch.setattr(explore, "Rest", lambda *_: None)
+    monkeypatch.setattr(explore, "RestClient", lambda *_: None)
 
 
 def test_the_walk_finds_the_known_commands() -> None:

@@ -44,7 +44,7 @@ def show(settings: Settings, answer: Answer, header: Sequence[str], rows: Sequen
             for row in rows:
                 line("  ".join(shown.ljust(width) for shown, width in zip(row, widths, strict=True)).rstrip())
         case _:
-            raise AssertionError("Rest rejects other formats")
+            raise AssertionError("RestClient rejects other formats")
 
 
 def size(count: int) -> str:
